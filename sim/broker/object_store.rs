@@ -10,7 +10,7 @@ use bytes::Bytes;
 use chronon_broker::format::history::object_key;
 use chronon_broker::io::{HistorySettings, ObjectRequest};
 use chronon_core::collections::PersistentMap;
-use chronon_core::events::{Command, ExtendedCommand, HistoryCommand, HistoryObject};
+use chronon_core::events::{EventsCommand, HistoryCommand, HistoryObject};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Blob, Entry, EntryKind, GroupId, GroupInit, Op};
 
@@ -100,8 +100,8 @@ impl ObjectStore {
         }
         self.entries.insert((init.group, entry.op()), entry.clone());
         for command in commands(entry.payload()).map_while(Result::ok) {
-            if let Ok((Command::Extended(ExtendedCommand::History(HistoryCommand::Record(object))), _)) =
-                Command::decode_with_fields(command.body.as_slice())
+            if let Ok(EventsCommand::History(HistoryCommand::Record(object))) =
+                EventsCommand::decode(command.body.as_slice())
             {
                 self.check_stored(init, &object, findings);
             }

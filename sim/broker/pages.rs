@@ -7,7 +7,7 @@ use chronon_core::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::catalog::access::AccessQuery;
 use chronon_core::codec;
 use chronon_core::coordinator::{Coordinated, CoordinatorAnswer, CoordinatorQuery};
-use chronon_core::events::{EventsView, FateView};
+use chronon_core::events::{EventsQuery, EventsView};
 use chronon_core::types::Blob;
 
 /// The state that a query lists. Its answer does not always show that.
@@ -60,18 +60,22 @@ impl Listing {
 fn shortened_rows(mut view: BuiltinView, rows_max: usize) -> Option<Blob> {
     let entries = view.topic_entries();
     match &mut view {
-        BuiltinView::Events(page) => shorten(page, rows_max)?,
         BuiltinView::Topics(rows) => cut(rows, rows_max)?,
-        _ if let Some(mut rows) = entries => {
+        BuiltinView::Value(_) if let Some(mut rows) = entries => {
             // Every broker lists the topics all the time, so pages of one would take most of a run.
             cut(&mut rows, 3 * rows_max)?;
             view = BuiltinView::Value(Some(codec::encode(&rows).into()));
         }
         _ => {
-            let FateView::Rows(mut page, mut statuses) = view.fates()? else { return None };
+            // The shorter answer must have the same form, which follows from that of its query.
+            let request = match view {
+                BuiltinView::Events(_) => BuiltinQuery::events(EventsQuery::Topics),
+                _ => BuiltinQuery::events(EventsQuery::Schema),
+            };
+            let mut page = view.events()?;
             shorten(&mut page, rows_max)?;
-            statuses.truncate(rows_max);
-            view = BuiltinView::Value(Some(codec::encode(&FateView::Rows(page, statuses)).into()));
+
+            view = BuiltinView::of_events(page, &request);
         }
     }
     Some(codec::encode(&view).into())
@@ -89,17 +93,22 @@ fn shorten(page: &mut EventsView, rows_max: usize) -> Option<()> {
             cut(&mut open.deliveries, rows_max)?;
             open.more = true;
         }
-        EventsView::Kept { rows, is_end } => {
+        EventsView::Kept { rows, is_end, statuses } => {
             cut(rows, rows_max)?;
+            statuses.truncate(rows_max);
             *is_end = false;
         }
-        EventsView::Endings { rows, is_end } => {
+        EventsView::Endings { rows, is_end, statuses } => {
             cut(rows, rows_max)?;
+            statuses.truncate(rows_max);
             *is_end = false;
         }
         EventsView::Partitions { partitions, .. } => cut(partitions, rows_max)?,
         EventsView::Scheduled(rows) => cut(rows, scheduled_rows(rows_max))?,
-        EventsView::Past(rows) => cut(rows, rows_max)?,
+        EventsView::Past { rows, statuses } => {
+            cut(rows, rows_max)?;
+            statuses.truncate(rows_max);
+        }
         EventsView::Dead(rows) => cut(rows, rows_max)?,
         _ => return None,
     }

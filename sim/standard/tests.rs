@@ -5,9 +5,9 @@
 
 use std::fmt::Debug;
 
-use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::EventsCommand;
+use chronon_core::kernel::Schema;
 
 use super::{StandardWorkload, simulation};
 use crate::config::{Feature, KAFKA, NODE_CHANGES, PLACED, Setup};
@@ -181,13 +181,14 @@ fn event_commands() -> Vec<EventsCommand> {
         let (mut workload, init) = (StandardWorkload::default(), &setup.groups[0]);
         workload.begin(&setup);
         let mut partition = Scripted::new(init);
+        partition.activate(0, Schema(3));
         for number in 0..400 {
             let asking = Asking { client: 1 + (number % 8) as u32, life: 1, number: 1 + number / 8 };
             let mut draw = Randomness::new(setup.seed, 0).draw(Purpose::Config, 0, &[number]);
             let body = workload.command(init, asking, &mut draw);
-            let outcome = partition.execute(number * SECOND / 20, &body).1;
+            let outcome = partition.execute((1 + number) * SECOND / 20, &body).1;
             assert_eq!(workload.answered(init, &body, &outcome), Ok(()));
-            commands.extend(codec::decode::<EventsCommand>(&body));
+            commands.push(EventsCommand::decode(&body).unwrap());
         }
     }
     commands
@@ -197,10 +198,10 @@ fn event_commands() -> Vec<EventsCommand> {
 fn event_clients_send_every_command_and_vary_every_option() {
     let commands = event_commands();
     let sent: SortedSet<String> = commands.iter().map(|command| variant_name(command).to_string()).collect();
-    // A variant's tag, followed by enough zeros, decodes as that variant.
-    let of_tag = |tag| (0..256).find_map(|zeros| codec::decode(&[&[tag][..], &vec![0; zeros]].concat()).ok());
-    let all = (0..64).filter_map(of_tag).map(|command: EventsCommand| variant_name(&command).to_string());
-    assert_eq!(sent, all.collect());
+    let expected = "AlterGroup Attach Cancel CancelHolder Carry Claim Close DeleteGroup Detach Discard Forget Forward \
+        MakeGroup Occur Open Pause PauseGroup Publish Recur Redrive Remember Replace Reschedule RescheduleHolder \
+        Restore Retain Seek Settle";
+    assert_eq!(sent, expected.split(' ').map(str::to_owned).collect());
 
     let mut values = Values::default();
     for command in &commands {

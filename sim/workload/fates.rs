@@ -1,23 +1,21 @@
-//! Extends the event workload with extended commands and status queries.
+//! Extends the event workload with richer commands and status queries.
 
 use std::collections::VecDeque;
 
 use chronon_core::builtin::BuiltinQuery;
-use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{
-    EventName, EventsAnswer, EventsCommand, EventsQuery, ExtendedCommand, FateQuery, NewEvent, Published,
-};
+use chronon_core::events::{EventName, EventsAnswer, EventsCommand, EventsQuery, NewEvent, Published};
+use chronon_core::model::PartitionName;
 use chronon_core::types::GroupId;
 
 use super::Asking;
 use super::events::EventClients;
-use super::extended::{as_base, base_command, extend};
+use super::variants::{elementary, vary};
 use crate::config::{Setup, TopicModel};
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND};
 
-/// [`EventClients`], which also send extended commands.
+/// [`EventClients`], which also send the richer variants of their commands.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FateClients {
     base: EventClients,
@@ -26,7 +24,7 @@ pub(super) struct FateClients {
     /// The dead-letter limit of the run's topics, if it is lower than usual.
     dead_max: Option<u32>,
     /// The latest accepted events of each topic, so that some commands name events that exist.
-    recent: SortedMap<(GroupId, String), VecDeque<(EventName, u64)>>,
+    recent: SortedMap<(GroupId, PartitionName), VecDeque<(EventName, u64)>>,
 }
 
 impl FateClients {
@@ -52,18 +50,14 @@ impl FateClients {
             config.dead_max = dead_max;
         }
         let offset = self.aim(group, &mut command, draw);
-        extend(&command, offset.as_slice(), draw)
-            .map_or_else(|| codec::encode(&command), |extended| extended.body())
+        vary(&command, offset.as_slice(), draw).unwrap_or(command).body().as_slice().to_vec()
     }
 
     pub(super) fn question(&self, group: GroupId, draw: &mut Draw) -> BuiltinQuery {
         match self.base.question(group, draw) {
-            question if draw.coin() => BuiltinQuery::Events(question),
-            EventsQuery::Event { topic, event } => BuiltinQuery::fates(&FateQuery::Named { topic, event }),
-            rows @ (EventsQuery::Kept { .. } | EventsQuery::Endings { .. }) => {
-                BuiltinQuery::fates(&FateQuery::Rows(rows))
-            }
-            question => BuiltinQuery::Events(question),
+            question if draw.coin() => BuiltinQuery::events(question),
+            EventsQuery::Event { topic, event } => BuiltinQuery::events(EventsQuery::Named { topic, event }),
+            question => BuiltinQuery::events(question),
         }
     }
 
@@ -74,15 +68,9 @@ impl FateClients {
     pub(super) fn answered(&mut self, group: GroupId, body: &[u8], answer: &[u8]) -> Result<(), String> {
         let unreadable =
             |error| format!("expected an event command and its reply to decode, but one does not: {error}");
-        let pairs = match ExtendedCommand::read(body) {
-            Some(command) => {
-                as_base(command.map_err(unreadable)?, codec::decode(answer).map_err(unreadable)?)
-            }
-            None => {
-                vec![(codec::decode(body).map_err(unreadable)?, codec::decode(answer).map_err(unreadable)?)]
-            }
-        };
-        pairs.into_iter().try_for_each(|(command, answer)| {
+        let command = EventsCommand::decode(body).map_err(unreadable)?;
+        let answer = EventsAnswer::from_body(answer).map_err(unreadable)?;
+        elementary(command, answer).into_iter().try_for_each(|(command, answer)| {
             if let (EventsCommand::Publish { topic, events }, EventsAnswer::Published(results)) =
                 (&command, &answer)
             {
@@ -93,11 +81,7 @@ impl FateClients {
     }
 
     pub(super) fn refused(&mut self, group: GroupId, body: &[u8]) {
-        let command = match ExtendedCommand::read(body) {
-            Some(command) => command.ok().and_then(base_command),
-            None => codec::decode(body).ok(),
-        };
-        if let Some(command) = command {
+        if let Ok(command) = EventsCommand::decode(body) {
             self.base.refused(group, &command);
         }
     }
@@ -105,9 +89,8 @@ impl FateClients {
     /// Points some commands at a recently accepted event, and returns that event's offset.
     fn aim(&self, group: GroupId, command: &mut EventsCommand, draw: &mut Draw) -> Option<u64> {
         let (topic, name) = match command {
-            EventsCommand::Cancel { topic, event } | EventsCommand::Reschedule { topic, event, .. } => {
-                (topic, event)
-            }
+            EventsCommand::CancelHolder { topic, event }
+            | EventsCommand::RescheduleHolder { topic, event, .. } => (topic, event),
             EventsCommand::Publish { topic, events } if !events.is_empty() && draw.below(4) == 0 => {
                 events[0].allow_duplicate = draw.coin();
                 (topic, &mut events[0].name)
@@ -120,7 +103,7 @@ impl FateClients {
         Some(*offset)
     }
 
-    fn note_accepted(&mut self, topic: (GroupId, String), events: &[NewEvent], results: &[Published]) {
+    fn note_accepted(&mut self, topic: (GroupId, PartitionName), events: &[NewEvent], results: &[Published]) {
         let recent = self.recent.entry(topic).or_default();
         for (event, result) in events.iter().zip(results) {
             if let Published::Accepted { offset, .. } = result {

@@ -33,10 +33,10 @@
 
 pub mod client;
 mod events;
-pub(crate) mod extended;
 mod fates;
 mod member;
 pub(crate) mod scripted;
+pub(crate) mod variants;
 
 use std::sync::Arc;
 
@@ -52,6 +52,7 @@ use chronon_core::events::TopicConfig;
 use chronon_core::kernel::{
     ChrApplication, Outcome, QueryContext, Retry, SideEffect, SideEffectId, WORKER_PREFIX,
 };
+use chronon_core::model::EndpointSecrets;
 use chronon_core::types::{Blob, GroupId, GroupInit, Nanos, Op};
 
 use crate::config::{LONG_COMMAND_BYTES, Setup};
@@ -412,7 +413,7 @@ fn endpoint(draw: &mut Draw) -> Endpoint {
         attempts_max: 5,
         rest: Nanos::from_secs(1),
         rest_max: Nanos::from_secs(60),
-        secrets: Vec::new(),
+        secrets: EndpointSecrets::default(),
         rate: draw.below(100) as u32,
         failures_max: draw.below(1010) as u32,
     }

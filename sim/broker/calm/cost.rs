@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{Command, EventsCommand};
+use chronon_core::events::EventsCommand;
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, NodeId};
 use serde::Deserialize;
@@ -97,9 +97,7 @@ pub(super) fn carried_bytes(entry: &Entry) -> u64 {
     if entry.header().kind() != EntryKind::Commands {
         return 0;
     }
-    let is_carry = |body: &[u8]| {
-        matches!(Command::decode_with_fields(body), Ok((Command::Base(EventsCommand::Carry { .. }), _)))
-    };
+    let is_carry = |body: &[u8]| matches!(EventsCommand::decode(body), Ok(EventsCommand::Carry { .. }));
     let all = commands(entry.payload()).map_while(Result::ok);
     all.filter(|command| is_carry(command.body.as_slice()))
         .map(|command| command.body.as_slice().len() as u64)

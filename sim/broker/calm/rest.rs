@@ -5,8 +5,9 @@
 
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{Command, EventsCommand};
+use chronon_core::events::EventsCommand;
 use chronon_core::kernel::commands;
+use chronon_core::model::PartitionName;
 use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NodeId};
 
 use super::super::history::Findings;
@@ -24,7 +25,7 @@ pub(super) struct Rest {
     /// The timers of the quiet period.
     wakeups: u32,
     /// Its renewals, by consensus group, partition and consumer group.
-    renewals: SortedMap<(GroupId, String, String), u32>,
+    renewals: SortedMap<(GroupId, PartitionName, String), u32>,
 }
 
 impl Rest {
@@ -72,7 +73,7 @@ impl Rest {
         } else {
             for command in commands(entry.payload()).map_while(Result::ok) {
                 // The registration of a session is no command of the application.
-                if let Ok((command, _)) = Command::decode_with_fields(command.body.as_slice()) {
+                if let Ok(command) = EventsCommand::decode(command.body.as_slice()) {
                     self.executed(now, group, &command);
                 }
             }
@@ -85,10 +86,10 @@ impl Rest {
         }
     }
 
-    fn executed(&mut self, now: WorldTime, id: GroupId, command: &Command<'_>) {
+    fn executed(&mut self, now: WorldTime, id: GroupId, command: &EventsCommand) {
         let renewed = match command {
-            Command::Base(EventsCommand::Attach { topic, group, .. }) => Some((topic, group)),
-            Command::Base(EventsCommand::Settle { topic, group, settlements, .. }) => {
+            EventsCommand::Attach { topic, group, .. } => Some((topic, group)),
+            EventsCommand::Settle { topic, group, settlements, .. } => {
                 settlements.is_empty().then_some((topic, group))
             }
             _ => None,
@@ -102,12 +103,7 @@ impl Rest {
                 return;
             }
         }
-        let text = match command {
-            Command::Base(command) => format!("{command:?}"),
-            Command::Extended(command) => format!("{command:?}"),
-            Command::Log(command) => format!("{command:?}"),
-            _ => "a publish".to_owned(),
-        };
+        let text = format!("{command:?}");
         self.disturb(now, format!("group {id} still executes {text:.300}"));
     }
 

@@ -5,7 +5,6 @@ use chronon_broker::api::{
     WebhookTiming,
 };
 use chronon_broker::io::{Post, PostOutcome};
-use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{AttemptOutcome, DeliveryAttempt, Due, EventData, EventStatus, EventsCommand};
 use chronon_core::kernel::commands;
@@ -15,7 +14,6 @@ use super::super::names::{FEEDS, FIXED_TOPIC, FIXED_URL, LIVE_ORIGIN, LIVE_TOPIC
 use super::findings::Findings;
 use super::log_times::LogTimes;
 use crate::config::BrokerSetup;
-use crate::oracle::decode;
 use crate::time::MILLISECOND;
 
 /// All times are in milliseconds since the Unix epoch.
@@ -77,9 +75,9 @@ impl Customer {
         self.entries.insert((group, (entry.header().timestamp().as_nanos() / MILLISECOND) as i64));
         self.resets.extend(entry.header().resets_time().then(|| entry.header().timestamp()));
         for command in commands(entry.payload()).map_while(Result::ok) {
-            let (body, _) = decode::events::open(command.body.as_slice());
-            if let Ok(EventsCommand::Carry { topic, ended, .. }) = codec::decode(&body)
-                && topic == LIVE_TOPIC
+            if let Ok(EventsCommand::Carry { topic, ended, .. }) =
+                EventsCommand::decode(command.body.as_slice())
+                && topic == LIVE_TOPIC.into()
             {
                 self.evicted.extend(ended);
             }

@@ -21,8 +21,7 @@ use chronon_core::coordinator::{
     TransactionStep,
 };
 use chronon_core::events::{
-    Command, Ending, EventsAnswer, EventsCommand, EventsQuery, EventsView, FamilyAnswer, LogCommand,
-    NameHash, Published,
+    Ending, EventsAnswer, EventsCommand, EventsQuery, EventsView, NameHash, Published,
 };
 use chronon_core::kernel::{Executor, Outcome, commands};
 use chronon_core::model::PartitionName;
@@ -86,7 +85,7 @@ struct Place<'a> {
     topic: &'a TopicEntry,
     id: u32,
     group: GroupId,
-    state_name: String,
+    name: PartitionName,
 }
 
 /// The first difference between a backup and an instant, and the number of comparisons that preceded it.
@@ -255,25 +254,23 @@ impl Instant {
     }
 
     fn note_command(&mut self, group: GroupId, body: &[u8], answer: &[u8]) {
-        match Command::decode(body) {
-            Ok(Command::Log(LogCommand::Resolve { decisions, .. })) => {
+        match EventsCommand::decode(body) {
+            Ok(EventsCommand::Resolve { decisions, .. }) => {
                 self.resolved.extend(decisions.into_iter().map(|(number, _)| (group, number)));
             }
-            Ok(Command::Base(EventsCommand::Forward { topic, source, events, .. })) => {
+            Ok(EventsCommand::Forward { topic, source, events, .. }) => {
                 let Ok(EventsAnswer::Forwarded(results)) = EventsAnswer::from_body(answer) else { return };
                 for (event, result) in events.iter().zip(results) {
                     if let Some(Published::Accepted { .. } | Published::Duplicate { .. }) = result {
                         let delivery = (source.partition, source.group.clone(), event.grant.seq);
-                        self.arrivals.insert(delivery, PartitionName::decode(&topic).topic.to_owned());
+                        self.arrivals.insert(delivery, topic.topic.clone());
                     }
                 }
             }
-            Ok(Command::Base(EventsCommand::Close { topic, .. })) => {
-                self.arrivals.retain(|_, target| target != PartitionName::decode(&topic).topic);
+            Ok(EventsCommand::Close { topic, .. }) => {
+                self.arrivals.retain(|_, target| *target != topic.topic);
             }
-            Ok(Command::Base(
-                EventsCommand::Seek { group, .. } | EventsCommand::DeleteGroup { group, .. },
-            )) => {
+            Ok(EventsCommand::Seek { group, .. } | EventsCommand::DeleteGroup { group, .. }) => {
                 self.rewound.insert(group);
             }
             _ => {}
@@ -337,20 +334,23 @@ impl Instant {
         let mut used = SortedSet::new();
         let place = |position| {
             let group = topic.layout.group(number, position, &self.formatted).expect("brokers have a group");
-            let name =
-                PartitionName { topic: &topic.name, position: (!used.insert(group)).then_some(position) };
-            Place { topic, id: number * PARTITIONS_MAX + position, group, state_name: name.encode() }
+            let name = PartitionName {
+                topic: topic.name.clone(),
+                position: (!used.insert(group)).then_some(position),
+            };
+            Place { topic, id: number * PARTITIONS_MAX + position, group, name }
         };
         (0..topic.topic.partitions).map(place).collect()
     }
 
     /// Returns what a backup must have of a partition. `shown` settles only the cases in which two answers are right.
     fn partition(&self, place: &Place<'_>, content: &Content, shown: &PartitionContent) -> PartitionContent {
-        let ask = |query| match self.ask(place.group, BuiltinQuery::Events(query)) {
-            Some(BuiltinView::Events(view)) => view,
-            _ => EventsView::Unknown,
+        let ask = |query: EventsQuery| {
+            self.ask(place.group, BuiltinQuery::events(query))
+                .and_then(BuiltinView::events)
+                .unwrap_or(EventsView::Unknown)
         };
-        let topic = || place.state_name.clone();
+        let topic = || place.name.clone();
         let mut held = PartitionContent::default();
         let mut from = 0;
         while let EventsView::Endings { rows, .. } = ask(EventsQuery::Endings { topic: topic(), from })
@@ -385,7 +385,7 @@ impl Instant {
             held.events.extend(rows.iter().map(|row| (row.offset, (row.due_ms, SortedMap::new()))));
         }
         let mut after = None;
-        while let EventsView::Past(rows) = ask(EventsQuery::Past { topic: topic(), after })
+        while let EventsView::Past { rows, .. } = ask(EventsQuery::Past { topic: topic(), after })
             && let Some((last, _)) = rows.last()
         {
             after = Some(*last);

@@ -2,7 +2,6 @@
 
 use chronon_broker::api::{
     PartitionState, PauseGroup, PauseTopic, Refused, Request, Response, TopicState, WEBHOOK_TOPIC_PREFIX,
-    topic_of,
 };
 use chronon_broker::report::GroupSurvey;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
@@ -44,7 +43,7 @@ impl Topics {
     pub(super) fn surveyed(&mut self, groups: &[GroupSurvey]) {
         let partitions = groups.iter().flat_map(|group| group.partitions.iter());
         self.has_survey |= !groups.is_empty();
-        self.surveyed = partitions.map(|(name, _)| topic_of(name).to_owned()).collect();
+        self.surveyed = partitions.map(|(name, _)| name.topic.clone()).collect();
     }
 
     pub(super) fn endpoint_paused(&mut self, logs: &LogTimes) {

@@ -7,6 +7,7 @@ use chronon_core::events::{
     AppendError, AttemptReport, CancelledEvent, Delivery, EventData, EventName, EventsAnswer, EventsCommand,
     GroupLimits, JobOptions, MemberId, NameHash, NewEvent, Notice, Published, Rule, Settlement, Share,
 };
+use chronon_core::model::PartitionName;
 use chronon_core::types::GroupId;
 
 use super::logs::{Catalog, Logs};
@@ -18,7 +19,7 @@ type Filter = Vec<(String, String)>;
 #[derive(Clone, Default)]
 pub(super) struct Ledger {
     /// The number of the topic that each partition of a group belongs to.
-    pub opened: SortedMap<(GroupId, String), u32>,
+    pub opened: SortedMap<(GroupId, PartitionName), u32>,
     /// The verdicts on each payload, with the partitions that gave them.
     pub verdicts: SortedMap<Vec<u8>, Vec<(i32, Published)>>,
     /// The accepted events with each payload, and their topics. A Kafka record has no event.

@@ -12,8 +12,8 @@ use chronon_core::catalog::access::{AccessQuery, AccessState, TokenId};
 use chronon_core::catalog::{PARTITIONS_MAX, TopicChange, TopicEntry};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
-    Command, EventData, EventsState, FateQuery, FateView, JobQuery, JobView, LogCommand, NoticePage,
-    PublishedEvents, RecurringView, Stored,
+    EventData, EventsCommand, EventsQuery, EventsState, EventsView, NoticePage, PublishedEvents,
+    RecurringView, Stored,
 };
 use chronon_core::kernel::{Executor, Outcome, commands};
 use chronon_core::model::{Feature, PartitionName};
@@ -54,7 +54,7 @@ pub(crate) struct Place {
     pub group: GroupId,
     pub topic: String,
     /// The name by which its group knows it.
-    pub name: String,
+    pub name: PartitionName,
 }
 
 /// A command that an entry has executed with success, for the first time.
@@ -137,10 +137,6 @@ impl Logs {
         groups.all(|group| self.replicas[group].executor.schema().has(Feature::NEWEST))
     }
 
-    pub(super) fn is_formatted(&self, group: GroupId) -> bool {
-        self.formatted.contains(&group)
-    }
-
     pub(super) fn is_retired(&self, group: GroupId) -> bool {
         is_retired(self.replicas[&self.catalog_group].executor.state(), group)
     }
@@ -165,8 +161,8 @@ impl Logs {
         let BuiltinState::Events(state) = self.replicas[&group].executor.state() else { return pages };
         loop {
             let after = pages.last().map_or(0, |page| page.partition_number);
-            match state.fates(&FateQuery::Jobs(JobQuery::Notices { after })) {
-                FateView::Jobs(JobView::Notices(Some(page))) => pages.push(page),
+            match state.view(&EventsQuery::Notices { after }) {
+                EventsView::Notices(Some(page)) => pages.push(page),
                 _ => return pages,
             }
         }
@@ -180,9 +176,9 @@ impl Logs {
         for position in 0..entry.layout.planned_count(entry.topic.partitions) {
             let group = entry.layout.group(number, position, &self.formatted).expect("a topic has groups");
             let is_first = used.insert(group);
-            let name = PartitionName { topic: &entry.name, position: (!is_first).then_some(position) };
+            let name = PartitionName { topic: entry.name.clone(), position: (!is_first).then_some(position) };
             let id = (number * PARTITIONS_MAX + position) as i32;
-            places.push(Place { id, group, topic: entry.name.clone(), name: name.encode() });
+            places.push(Place { id, group, topic: entry.name.clone(), name });
         }
         places
     }
@@ -201,9 +197,9 @@ impl Logs {
     }
 
     /// Returns the partition that a group knows by `name`, in the topic with this number.
-    pub(super) fn place_in(&self, group: GroupId, name: &str, number: u32) -> Option<Place> {
+    pub(super) fn place_in(&self, group: GroupId, name: &PartitionName, number: u32) -> Option<Place> {
         let places = self.places(self.numbered.get(&number)?);
-        places.into_iter().find(|place| place.group == group && place.name == name)
+        places.into_iter().find(|place| place.group == group && place.name == *name)
     }
 
     /// Returns every version that the topics of this name have had.
@@ -218,12 +214,12 @@ impl Logs {
         if let Some(events) = PublishedEvents::of(&command.body.0) {
             return events.event(item).map(|event| Content::Event(Box::new(event)));
         }
-        let (mut command, fields) = Command::decode_with_fields(command.body.as_slice()).ok()?;
-        if let Command::Log(LogCommand::Append { batches, .. }) = &command {
+        let (mut command, fields) = EventsCommand::decode_with_fields(command.body.as_slice()).ok()?;
+        if let EventsCommand::Append { batches, .. } = &command {
             let mut values = batches.iter().flat_map(|batch| record_values(&batch.bytes));
             return values.nth(item).map(Content::Record);
         }
-        let event = command.owned_events().into_iter().nth(item)?.clone();
+        let event = command.events_mut().into_iter().nth(item)?.clone();
         Some(Content::Event(Box::new(EventData::from_parts(event, fields.get(stored.item)))))
     }
 
@@ -235,8 +231,8 @@ impl Logs {
         }
         let entry = self.replicas.get(&group)?.entries.get(&stored.op)?;
         let command = commands(entry.payload()).nth(stored.index as usize)?.ok()?;
-        let (command, _) = Command::decode_with_fields(command.body.as_slice()).ok()?;
-        let Command::Log(LogCommand::Append { batches, .. }) = command else { return None };
+        let command = EventsCommand::decode(command.body.as_slice()).ok()?;
+        let EventsCommand::Append { batches, .. } = command else { return None };
         batches.iter().flat_map(|batch| record_times(&batch.bytes, due_ms)).nth(stored.item as usize)
     }
 

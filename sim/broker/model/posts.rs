@@ -108,16 +108,17 @@ pub(super) fn unchanged_endpoint<'a>(post: &Post, logs: &'a Logs) -> Option<&'a 
 
 fn is_sent_by(post: &Post, endpoint: &Endpoint, webhook: Option<&SendWebhook>) -> bool {
     let mut method = "POST";
-    let mut secrets = endpoint.decoded_secrets();
+    let mut signing = endpoint.secrets.signing.as_slice();
     let mut target = &endpoint.target;
-    let mut custom = secrets.headers.iter().find(|(name, _)| *name == MIX_HEADER).map(|(_, value)| *value);
+    let mut custom =
+        endpoint.secrets.headers.iter().find(|(name, _)| name == MIX_HEADER).map(|(_, value)| value.as_str());
     if endpoint.origin().is_some() {
         let Some(SendWebhook { webhook: call, terms, .. }) = webhook else { return false };
         if !terms.method.is_empty() {
             method = &terms.method;
         }
         if !terms.secret.is_empty() {
-            secrets.signing = vec![&terms.secret];
+            signing = std::slice::from_ref(&terms.secret);
         }
         target = &call.url;
         let given =
@@ -130,7 +131,7 @@ fn is_sent_by(post: &Post, endpoint: &Endpoint, webhook: Option<&SendWebhook>) -
     post.target == *target
         && post.method == method
         && post.may_be_unlisted == (endpoint.target == "origin:public")
-        && post.secrets == secrets.signing
+        && post.secrets == signing
         && header(post, MIX_HEADER) == custom
 }
 

@@ -65,7 +65,7 @@ impl Change<'_> {
                     entry.layout.settings.get(key) == value.as_ref() || is_batch
                 };
                 // Otherwise native consumers would remove records that Kafka's have yet to read.
-                let is_log = config.retention() == Retention::Log || is_batch;
+                let is_log = config.retention == Retention::Log || is_batch;
                 has_count(call.partitions.unwrap_or(0)) && call.settings.iter().all(is_stored) && is_log
             }
             Request::Restore(call) => call.records.iter().any(|record| {
@@ -296,9 +296,12 @@ pub(super) fn has_limits(config: &TopicConfig, call: &AlterTopic) -> bool {
 
 /// Returns true if an endpoint has every value that the call gives.
 pub(super) fn has_endpoint_settings(endpoint: &Endpoint, call: &SetEndpoint) -> bool {
-    let secrets = endpoint.decoded_secrets();
+    let secrets = &endpoint.secrets;
     let has_headers = call.headers.as_ref().is_none_or(|headers| {
-        headers.iter().map(|header| (header.name.as_str(), header.value.as_str())).eq(secrets.headers)
+        headers
+            .iter()
+            .map(|header| (&header.name, &header.value))
+            .eq(secrets.headers.iter().map(|(name, value)| (name, value)))
     });
     SETTINGS.iter().all(|(_, stored, given)| given(call).is_none_or(|value| value == stored(endpoint)))
         && (call.target.is_empty() || call.target == endpoint.target)
@@ -320,13 +323,11 @@ fn keeps_the_rest(before: Option<&Endpoint>, after: &Endpoint, call: &SetEndpoin
     let is_kept = |(default, stored, given): &Setting| {
         given(call).is_some() || stored(after) == before.map_or(*default, stored)
     };
-    let secrets = after.decoded_secrets();
-    let signing = before.map(|before| before.decoded_secrets().signing).unwrap_or_default();
-    let headers = before.map(|before| before.decoded_secrets().headers).unwrap_or_default();
+    let earlier = before.map(|before| before.secrets.clone()).unwrap_or_default();
     SETTINGS.iter().all(is_kept)
         && (!call.target.is_empty() || before.is_none_or(|before| before.target == after.target))
-        && (!call.secrets.is_empty() || secrets.signing == signing)
-        && (call.headers.is_some() || secrets.headers == headers)
+        && (!call.secrets.is_empty() || after.secrets.signing == earlier.signing)
+        && (call.headers.is_some() || after.secrets.headers == earlier.headers)
 }
 
 const LIMITS: [Limit; 10] = [
@@ -343,7 +344,7 @@ const LIMITS: [Limit; 10] = [
     ("dedup_ids_max", |config| Some(config.dedup_ids_max), |call| call.dedup_ids_max.map(Some)),
     ("strict", |config| Some(config.strict.into()), |call| call.strict.map(|strict| Some(strict.into()))),
     ("pending_max", |config| Some(config.pending_max), |call| call.pending_max.map(Some)),
-    ("kept_max", |config| Some(config.kept_max), |call| call.kept_max.map(Some)),
+    ("kept_max", |config| Some(config.retention.number()), |call| call.kept_max.map(Some)),
     ("dead_max", |config| Some(config.dead_max.into()), |call| call.dead_max.map(|count| Some(count.into()))),
     (
         "retain_age",

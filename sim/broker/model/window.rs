@@ -6,12 +6,10 @@ use chronon_core::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaGroup, PreparedTransaction, TransactionKey, TransactionView,
 };
 use chronon_core::events::{
-    DeadView, EventName, EventStatus, Events, EventsQuery, EventsState, EventsView, FateQuery, FateReport,
-    FateView, GroupLimits, GroupView, JobQuery, JobView, KeptFrom, KeptView, LogId, LogRead, NamedEvents,
-    PartitionView, RecurringView, ScheduleRole, ScheduledView, StablePage, Statuses,
+    DeadView, EventName, EventStatus, EventsQuery, EventsState, EventsView, FateReport, GroupLimits,
+    GroupView, KeptFrom, KeptView, LogId, LogRead, NamedEvents, PartitionView, RecurringView, ScheduleRole,
+    ScheduledView, StablePage, Statuses,
 };
-use chronon_core::kernel::{ChrApplication, QueryContext};
-use chronon_core::types::Op;
 
 use super::logs::{Catalog, Content, Logs, Place, number_of};
 use crate::oracle::decode::catalog::ask;
@@ -77,8 +75,7 @@ impl<'a> Window<'a> {
     }
 
     pub(super) fn views(self, place: &Place, query: &EventsQuery) -> Vec<EventsView> {
-        let view = |state| Events.query(state, query.clone(), &mut QueryContext { op: Op::GENESIS });
-        self.states(place).map(view).collect()
+        self.states(place).map(|state| state.view(query)).collect()
     }
 
     pub(crate) fn partitions(self, place: &Place) -> Vec<Option<PartitionView>> {
@@ -132,12 +129,6 @@ impl<'a> Window<'a> {
         names
     }
 
-    /// An answer is `None` if the partition lacks the subject of the query.
-    pub(super) fn job_views(self, place: &Place, query: JobQuery) -> Vec<Option<JobView>> {
-        let view = |view| if let FateView::Jobs(view) = view { Some(view) } else { None };
-        self.fates(place, &FateQuery::Jobs(query)).into_iter().map(view).collect()
-    }
-
     /// Returns the limits that a consumer group has now. They are `None` until the first are set.
     pub(super) fn limits(self, place: &Place, group: &str) -> Option<GroupLimits> {
         self.versions_of_limits(place, group).pop()?
@@ -145,10 +136,10 @@ impl<'a> Window<'a> {
 
     pub(super) fn versions_of_limits(self, place: &Place, group: &str) -> Vec<Option<GroupLimits>> {
         let find = |view| {
-            let JobView::Limits(groups) = view? else { return None };
+            let EventsView::Limits(groups) = view else { return None };
             groups.into_iter().find(|(name, _)| name == group).map(|(_, limits)| limits)
         };
-        self.job_views(place, JobQuery::Limits(place.name.clone())).into_iter().map(find).collect()
+        self.views(place, &EventsQuery::Limits(place.name.clone())).into_iter().map(find).collect()
     }
 
     /// Returns every version of a partition's schedules, whatever their roles.
@@ -161,12 +152,10 @@ impl<'a> Window<'a> {
         let query =
             EventsQuery::Kept { topic: place.name.clone(), group: group.to_owned(), from: KeptFrom::Seq(0) };
         let rows = |view| match view {
-            FateView::Rows(EventsView::Kept { rows, .. }, statuses) => {
-                rows.into_iter().zip(statuses).collect()
-            }
+            EventsView::Kept { rows, statuses, .. } => rows.into_iter().zip(statuses).collect(),
             _ => Vec::new(),
         };
-        self.fates(place, &FateQuery::Rows(query)).into_iter().map(rows).collect()
+        self.views(place, &query).into_iter().map(rows).collect()
     }
 
     /// Returns the last known row of the event at a position of the ready sequence.
@@ -223,9 +212,10 @@ impl<'a> Window<'a> {
     }
 
     pub(super) fn named(self, place: &Place, event: &EventName) -> Vec<NamedEvents> {
-        let views = self.fates(place, &FateQuery::Named { topic: place.name.clone(), event: event.clone() });
+        let views =
+            self.views(place, &EventsQuery::Named { topic: place.name.clone(), event: event.clone() });
         let named = |view| match view {
-            FateView::Named(named) => named,
+            EventsView::Named(named) => named,
             _ => NamedEvents::default(),
         };
         views.into_iter().map(named).collect()
@@ -257,9 +247,11 @@ impl<'a> Window<'a> {
     pub(crate) fn pages(self, place: &Place) -> Vec<StablePage> {
         let log = LogId { topic: place.name.clone(), id: number_of(place.id) };
         let reads = vec![LogRead { log, from: 0, since_ms: None, bytes_max: u32::MAX }];
-        let page =
-            |view: FateView| view.into_log_pages().and_then(|mut pages| pages.pop()).unwrap_or_default();
-        self.fates(place, &FateQuery::Logs { reads, bytes_max: u32::MAX }).into_iter().map(page).collect()
+        let page = |view| match view {
+            EventsView::Logs(mut pages) => pages.pop().unwrap_or_default(),
+            _ => StablePage::default(),
+        };
+        self.views(place, &EventsQuery::Logs { reads, bytes_max: u32::MAX }).into_iter().map(page).collect()
     }
 
     /// Asks the coordinator. A refusal is `None`.
@@ -292,10 +284,6 @@ impl<'a> Window<'a> {
         let view =
             |answer| if let Some(CoordinatorAnswer::Transaction(view)) = answer { Some(view) } else { None };
         self.coordinator(&CoordinatorQuery::Transaction(key)).into_iter().map(view).collect()
-    }
-
-    pub(super) fn fates(self, place: &Place, query: &FateQuery) -> Vec<FateView> {
-        self.states(place).map(|state| state.fates(query)).collect()
     }
 
     /// A group that has no entry yet is empty.

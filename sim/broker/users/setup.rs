@@ -5,6 +5,7 @@ use chronon_broker::api::{
     ScheduleOptions, SetEndpoint, SetSchedule,
 };
 use chronon_core::events::{Due, EventData, EventName, Mode, TopicConfig};
+use chronon_core::model::Retention;
 use chronon_core::types::{Blob, Nanos};
 
 use super::super::names::{
@@ -54,7 +55,8 @@ pub(super) fn calls(setup: &BrokerSetup) -> Vec<Request> {
 pub(super) fn create(topic: &str, partitions: u32, kept_max: u64) -> Request {
     // No clock fault outlasts the long window. A forward must arrive once without the help of ids.
     let dedup_window = if topic == MIRROR { Nanos::from_millis(1) } else { Nanos::from_secs(YEARS_S) };
-    let config = TopicConfig { kept_max, dedup_window, ..TopicConfig::default() };
+    let config =
+        TopicConfig { retention: Retention::of_number(kept_max), dedup_window, ..TopicConfig::default() };
     CreateTopic { topic: topic.to_owned(), partitions, config, dedicated: None }.into()
 }
 

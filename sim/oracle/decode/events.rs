@@ -1,10 +1,8 @@
-//! The envelope that precedes a command of the event database in the tagged form.
-
-use std::borrow::Cow;
+//! Reads the envelope of a command of the event database without the core's code, and sorts commands by subject.
 
 use chronon_core::codec;
-use chronon_core::events::{AttemptReport, Compressed, EventsCommand, JobOptions, LogCommand, LogId};
-use chronon_core::model::{PartitionName, Retention};
+use chronon_core::events::{AttemptReport, Compressed, EventsCommand, JobOptions};
+use chronon_core::model::PartitionName;
 
 /// The index of each event that has optional fields, with their size. That of an origin does not count.
 pub(crate) type FieldSizes = Vec<(usize, u64)>;
@@ -56,78 +54,65 @@ impl JobFields {
     }
 }
 
-/// Returns the folded form of the command in a body, without the optional fields of its events. A body
-/// without a whole envelope is returned as it is.
-pub(crate) fn open(body: &[u8]) -> (Cow<'_, [u8]>, FieldSizes) {
-    unwrap(body).unwrap_or((Cow::Borrowed(body), Vec::new()))
+/// A body without a whole envelope has none.
+pub(crate) fn optional_field_sizes(body: &[u8]) -> FieldSizes {
+    envelope_field(body, EVENTS_FIELD).and_then(|table| field_sizes(&table)).unwrap_or_default()
 }
 
-/// Like [`open`], for a valid command about Kafka logs or transactions.
-pub(crate) fn open_log(body: &[u8]) -> Option<(LogCommand, FieldSizes)> {
+/// Returns true if a later revision of the topic must refuse the command.
+pub(crate) fn limits_revision(body: &[u8]) -> bool {
+    envelope_field(body, REVISION_MAX_FIELD).is_some()
+}
+
+/// Returns true for a command about Kafka logs or transactions.
+pub(crate) fn is_about_logs(command: &EventsCommand) -> bool {
+    use EventsCommand as C;
+    matches!(
+        command,
+        C::Append { .. }
+            | C::Stage { .. }
+            | C::Seal(_)
+            | C::Resolve { .. }
+            | C::Truncate { .. }
+            | C::Compact { .. }
+            | C::Cleaned { .. }
+            | C::Hold { .. }
+            | C::Readmit { .. }
+            | C::RestoreLog { .. }
+            | C::RestoreSavings { .. }
+            | C::BoundLostTopics { .. }
+    )
+}
+
+/// Returns true for a command about the cancels, limits, notices or results of jobs.
+pub(crate) fn is_about_jobs(command: &EventsCommand) -> bool {
+    use EventsCommand as C;
+    matches!(
+        command,
+        C::CancelUnfinished { .. }
+            | C::CancelAt { .. }
+            | C::Limit { .. }
+            | C::MovePortions { .. }
+            | C::DeclareTasks { .. }
+            | C::NoticePause { .. }
+            | C::Noticed { .. }
+            | C::Reserve { .. }
+            | C::RestoreNotices { .. }
+            | C::RestoreResults { .. }
+    )
+}
+
+/// Returns the partition of a command that names exactly one. The command stays as it is.
+pub(crate) fn partition_of(command: &mut EventsCommand) -> PartitionName {
+    command.partitions_mut().pop().expect("the command names a partition").clone()
+}
+
+fn envelope_field(body: &[u8], tag: u8) -> Option<Vec<u8>> {
     if let Some(compressed) = Compressed::of(body) {
-        return open_log(&compressed.expand().ok()?);
+        return envelope_field(&compressed.expand().ok()?, tag);
     }
-    let (fields, positional) = body.strip_prefix(&TAGGED).map_or(Some((&[][..], body)), split_counted)?;
-    let mut command: LogCommand = codec::decode(positional.strip_prefix(&LOG)?).ok()?;
-    if let Some(positions) = field(fields, POSITIONS_FIELD) {
-        let positions: Vec<Option<u32>> = codec::decode(positions).ok()?;
-        for (log, position) in logs_of(&mut command).into_iter().zip(positions) {
-            log.topic = PartitionName { topic: &log.topic, position }.encode();
-        }
-    }
-    let sizes = field(fields, EVENTS_FIELD).map_or(Some(Vec::new()), field_sizes)?;
-    Some((command, sizes))
-}
-
-pub(crate) fn is_tagged(body: &[u8]) -> bool {
-    body.starts_with(&TAGGED) || Compressed::of(body).is_some()
-}
-
-/// Returns true if a folded command is one about fates, schedules or splits.
-pub(crate) fn is_extended(command: &[u8]) -> bool {
-    command.starts_with(&EXTENDED)
-}
-
-fn unwrap(body: &[u8]) -> Option<(Cow<'_, [u8]>, FieldSizes)> {
-    let (fields, positional) = split_counted(body.strip_prefix(&TAGGED)?)?;
-    let mut command = Cow::Borrowed(positional);
-    if let Some(positions) = field(fields, POSITIONS_FIELD) {
-        let [Some(position)] = codec::decode::<Vec<Option<u32>>>(positions).ok()?[..] else { return None };
-        command = with_position(positional, position)?.into();
-    }
-    if field(fields, LOG_RETENTION_FIELD).is_some() {
-        let EventsCommand::Open { topic, mut config, id } = codec::decode(&command).ok()? else {
-            return None;
-        };
-        config.set_retention(Retention::Log);
-        command = codec::encode(&EventsCommand::Open { topic, config, id }).into();
-    }
-    let sizes = field(fields, EVENTS_FIELD).map_or(Some(Vec::new()), field_sizes)?;
-    Some((command, sizes))
-}
-
-fn logs_of(command: &mut LogCommand) -> Vec<&mut LogId> {
-    use LogCommand as C;
-    match command {
-        C::Append { log, .. }
-        | C::Truncate { log, .. }
-        | C::Compact { log, .. }
-        | C::Cleaned { log, .. }
-        | C::Hold { log, .. }
-        | C::Readmit { log, .. }
-        | C::RestoreSavings { log, .. }
-        | C::Restore { log, .. } => vec![log],
-        C::Stage { parts, .. } => parts.iter_mut().map(|part| &mut part.log).collect(),
-        _ => Vec::new(),
-    }
-}
-
-/// Every such command has its topic after its tag and its variant.
-fn with_position(command: &[u8], position: u32) -> Option<Vec<u8>> {
-    let (variant, rest) = command.split_at_checked(if is_extended(command) { 8 } else { 4 })?;
-    let (topic, rest) = split_counted(rest)?;
-    let name = PartitionName { topic: str::from_utf8(topic).ok()?, position: Some(position) };
-    Some([variant, &codec::encode(&name.encode()), rest].concat())
+    let (fields, _) = split_counted(body.strip_prefix(&TAGGED)?)?;
+    field(fields, tag).map(<[u8]>::to_vec)
 }
 
 fn field_sizes(table: &[u8]) -> Option<FieldSizes> {
@@ -170,12 +155,9 @@ fn field(mut fields: &[u8], wanted: u8) -> Option<&[u8]> {
     }
 }
 
-const EXTENDED: [u8; 4] = [0, 0, 2, 0];
-const LOG: [u8; 4] = [0, 0, 3, 0];
 const TAGGED: [u8; 4] = [0, 0, 4, 0];
-const POSITIONS_FIELD: u8 = 2;
-const LOG_RETENTION_FIELD: u8 = 4;
 const EVENTS_FIELD: u8 = 6;
+const REVISION_MAX_FIELD: u8 = 12;
 const WORKER_FIELD: u8 = 14;
 const REPORTS_FIELD: u8 = 16;
 const ORIGIN_FIELD: u8 = 8;

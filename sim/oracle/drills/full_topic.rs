@@ -1,8 +1,9 @@
 //! Plans that meet the limits of their topic, under schemas 3 and 4. They delay occurrences, and lose none (`CronOnce`).
 
 use chronon_broker::api::{AlterTopic, CreateTopic, ScheduleOptions, SetSchedule};
-use chronon_core::events::{Command, EventsCommand, TopicConfig};
+use chronon_core::events::{EventsCommand, TopicConfig};
 use chronon_core::kernel::Schema;
+use chronon_core::model::Retention;
 use chronon_core::types::Nanos;
 
 use super::cluster::TICK_NS;
@@ -13,8 +14,11 @@ use crate::time::SECOND;
 pub(super) fn run(seed: u64) -> Result<(), String> {
     let schema = Schema(3 + (seed / 20 % 2) as u32);
     let mut site = Site::start_under(schema, seed, &[3])?;
-    let config =
-        TopicConfig { dedup_window: Nanos::from_secs(WINDOW_SECONDS), kept_max: 0, ..TopicConfig::default() };
+    let config = TopicConfig {
+        dedup_window: Nanos::from_secs(WINDOW_SECONDS),
+        retention: Retention::Queue(0),
+        ..TopicConfig::default()
+    };
     site.call(&CreateTopic { config, ..creation(TOPIC, 1) })?;
     site.consume(TOPIC);
     let start_ms = start_above_the_limit(&mut site)?;
@@ -89,12 +93,12 @@ fn id_limit(ids_max: u64) -> AlterTopic {
 }
 
 fn is_plan(body: &[u8]) -> bool {
-    matches!(Command::decode(body), Ok(Command::Base(EventsCommand::Occur { .. })))
+    matches!(EventsCommand::decode(body), Ok(EventsCommand::Occur { .. }))
 }
 
 /// Returns true for a command that lowers a limit of the partition.
 fn is_change(body: &[u8]) -> bool {
-    let Ok(Command::Base(EventsCommand::Open { config, .. })) = Command::decode(body) else { return false };
+    let Ok(EventsCommand::Open { config, .. }) = EventsCommand::decode(body) else { return false };
     config.dedup_ids_max == 1 || config.pending_max == 1
 }
 

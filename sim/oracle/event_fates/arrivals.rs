@@ -94,7 +94,7 @@ impl Topic {
                 Ok(())
             }
             Published::Duplicate { offset } => self.check_duplicate(&event.name, offset, compared),
-            Published::Refused(_) => Ok(()),
+            Published::KeyMoved | Published::Refused(_) => Ok(()),
         }
     }
 
@@ -253,7 +253,7 @@ pub(super) fn results<'a>(
             events.iter().zip(results).collect()
         }
         (C::Restore { events, .. }, A::Published(results)) => {
-            events.iter().map(|restored| &restored.event).zip(results).collect()
+            events.iter().map(|(restored, _)| &restored.event).zip(results).collect()
         }
         (C::Forward { events, .. }, A::Forwarded(results)) => events
             .iter()

@@ -2,10 +2,10 @@
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
-    EventName, EventStatus, EventsAnswer, EventsCommand, EventsState, ExtendedCommand, FateQuery, FateView,
-    JobOptions, KeyHalf, MovedEvent, NameHash, NewEvent, Published,
+    EventName, EventStatus, EventsAnswer, EventsCommand, EventsQuery, EventsState, EventsView, JobOptions,
+    KeyHalf, MovedEvent, NameHash, NewEvent, Published,
 };
-use chronon_core::model::PublishOutcome;
+use chronon_core::model::PartitionName;
 use chronon_core::types::Hash;
 
 use super::Compared;
@@ -16,9 +16,9 @@ use crate::oracle::decode::events::JobFields;
 
 /// Checks the results of a command against its topic's fences, before the model records them.
 pub(super) fn check(
-    topics: &SortedMap<String, Topic>,
+    topics: &SortedMap<PartitionName, Topic>,
     (command, answer): (&EventsCommand, &EventsAnswer),
-    (extended, fields): (Option<&ExtendedCommand>, &JobFields),
+    (is_replacement, fields): (bool, &JobFields),
     now: u64,
     compared: &mut Compared,
 ) -> Result<(), Broken> {
@@ -35,9 +35,9 @@ pub(super) fn check(
         let may_be_evicted =
             !topic.config.strict && ids_max > topic.config.dedup_ids_max.max(topic.crowding.ids_max());
         let is_fenced = fields.is_foreign(item) || is_behind_fence(topic, published.0, fields.get(item));
-        let has_moved = is_fenced && PublishOutcome::from(published.1) == PublishOutcome::KeyMoved;
+        let has_moved = is_fenced && *published.1 == Published::KeyMoved;
         if !(may_be_evicted && has_moved) {
-            check_event(topic, published, (is_fenced, extended.is_some()), now, compared)?;
+            check_event(topic, published, (is_fenced, is_replacement), now, compared)?;
         }
         ids_max += u64::from(matches!(published.1, Published::Accepted { .. }));
     }
@@ -59,13 +59,13 @@ pub(super) fn check_event(
 ) -> Result<(), Broken> {
     let id_use = || topic.id_use(&event.name, now);
     compared.dedup += u64::from(is_fenced);
-    let (invariant, expected) = match PublishOutcome::from(result) {
+    let (invariant, expected) = match result {
         // A replacement stays with the earlier events of its id.
-        PublishOutcome::Accepted { .. } if is_fenced && (!is_replacement || id_use() == IdUse::Free) => {
+        Published::Accepted { .. } if is_fenced && (!is_replacement || id_use() == IdUse::Free) => {
             ("DedupHolds", "to go to the child that has its key")
         }
-        PublishOutcome::KeyMoved if !is_fenced => ("KeyOrder", "to stay, because no split has moved its key"),
-        PublishOutcome::KeyMoved if !event.allow_duplicate && id_use() == IdUse::Held => {
+        Published::KeyMoved if !is_fenced => ("KeyOrder", "to stay, because no split has moved its key"),
+        Published::KeyMoved if !event.allow_duplicate && id_use() == IdUse::Held => {
             ("DedupHolds", "to be a duplicate of an event from before the split")
         }
         _ => return Ok(()),
@@ -76,15 +76,15 @@ pub(super) fn check_event(
 
 /// Checks that a parent does not tell brokers to stop asking while it has an event from before its split.
 pub(super) fn audit(
-    topics: &SortedMap<String, Topic>,
+    topics: &SortedMap<PartitionName, Topic>,
     state: &EventsState,
     compared: &mut Compared,
 ) -> Result<(), Broken> {
     for (name, topic) in topics.iter() {
         let Some(below) = topic.fenced_below else { continue };
         let is_scheduled = |event: &EventName, offset| {
-            let named = state.fates(&FateQuery::Named { topic: name.clone(), event: event.clone() });
-            matches!(named, FateView::Named(named) if named.events.iter().any(|report| {
+            let named = state.view(&EventsQuery::Named { topic: name.clone(), event: event.clone() });
+            matches!(named, EventsView::Named(named) if named.events.iter().any(|report| {
                 report.view.offset == offset && report.statuses.event == EventStatus::Scheduled
             }))
         };
@@ -94,8 +94,8 @@ pub(super) fn audit(
         };
         compared.dedup += 1;
         let events = vec![MovedEvent { name: NameHash::of(event), grant: None }];
-        let answer = state.fates(&FateQuery::MayKnow { topic: name.clone(), source: None, events });
-        if answer != (FateView::MayKnow { events: vec![true], holds_moved_ids: true }) {
+        let answer = state.view(&EventsQuery::MayKnow { topic: name.clone(), source: None, events });
+        if answer != (EventsView::MayKnow { events: vec![true], holds_moved_ids: true }) {
             let what = format!(
                 "expected the parent of a split to report the scheduled {event:?}, but it says {answer:?}"
             );

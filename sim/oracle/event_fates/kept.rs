@@ -24,7 +24,7 @@ impl Topic {
         let mut listings = Vec::new();
         let mut listed_below = u64::MAX;
         for group in &partition.groups {
-            let EventsView::Kept { rows, is_end } = list(&group.name) else { continue };
+            let EventsView::Kept { rows, is_end, .. } = list(&group.name) else { continue };
             if !is_end {
                 listed_below = rows.last().map_or(0, |row| row.seq);
             }

@@ -34,21 +34,20 @@ mod times;
 mod token_bases;
 mod topic;
 
-use std::borrow::Cow;
 use std::collections::VecDeque;
 
-use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
+use chronon_core::builtin::{Builtin, BuiltinError, BuiltinQuery, BuiltinState};
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, FileId};
 use chronon_core::events::{
-    ALARMS_MAX, EventName, Events, EventsAnswer, EventsQuery, EventsState, EventsView, ExtendedAnswer,
-    FamilyAnswer, FateQuery, FateView, KeptFrom, LogCommand, LogId, LogRead, StablePage,
+    ALARMS_MAX, EventName, Events, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsState,
+    EventsView, KeptFrom, LogId, LogRead, StablePage,
 };
 use chronon_core::kernel::{
     Batch, ChrApplication, Command, Executor, Outcome, QueryContext, Schema, commands,
 };
-use chronon_core::model::Feature;
+use chronon_core::model::{Feature, PartitionName};
 use chronon_core::node::Answer;
 use chronon_core::types::{
     ClientId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, NoMarks, Op, RequestNumber, Timestamp,
@@ -56,7 +55,7 @@ use chronon_core::types::{
 
 use super::{Counts, Kind, Observed, Oracle, Violation};
 use crate::oracle::decode::archive;
-use crate::oracle::decode::events::{JobFields, is_extended, open, open_log};
+use crate::oracle::decode::events::{JobFields, is_about_logs, limits_revision, optional_field_sizes};
 use crate::oracle::summary;
 use crate::oracle::time_step::StepBack;
 use crate::record::tally::Tally;
@@ -230,9 +229,9 @@ impl Oracle for EventFates {
                 let ctx = &mut QueryContext { op: *op };
                 let view = Builtin.query(&BuiltinState::Events(state.clone()), question.clone(), ctx);
                 if codec::encode(&view) != body.as_slice() {
-                    let question = match &question {
-                        BuiltinQuery::Events(query) => variant_name(query),
-                        other => variant_name(other),
+                    let question = match question.events_query() {
+                        Some(query) => variant_name(&query),
+                        None => variant_name(&question),
                     };
                     let what = format!(
                         "expected the {question} query to return the state as of op {op}, but its result \
@@ -362,17 +361,20 @@ impl Oracle for EventFates {
     }
 }
 
-/// Returns a command's outcome in the folded form, which the models read.
-fn folded_outcome(command: &[u8], outcome: Outcome) -> Result<Outcome, Broken> {
-    let Outcome::Done(answer) = &outcome else { return Ok(outcome) };
-    let folded = if is_extended(command) {
-        ExtendedAnswer::from_body(answer.as_slice()).map(|answer| codec::encode(&answer))
-    } else {
-        EventsAnswer::from_body(answer.as_slice()).map(|answer| codec::encode(&answer))
-    };
-    let what = |error| format!("expected a valid reply to a command, but it does not decode: {error}");
-    let folded = folded.map_err(|error| Broken::new("FateIsTrue", what(error)))?;
-    Ok(Outcome::Done(folded.into()))
+/// Returns the application's answer or error, or `None` if the command has not reached the application.
+fn result_of(outcome: &Outcome) -> Result<Option<Result<EventsAnswer, EventsError>>, Broken> {
+    match outcome {
+        Outcome::Done(answer) => {
+            let what =
+                |error| format!("expected a valid reply to a command, but it does not decode: {error}");
+            let answer = EventsAnswer::from_body(answer.as_slice());
+            Ok(Some(Ok(answer.map_err(|error| Broken::new("FateIsTrue", what(error)))?)))
+        }
+        Outcome::Refused(why) if let Ok(BuiltinError::Events(why)) = codec::decode(why.as_slice()) => {
+            Ok(Some(Err(why)))
+        }
+        _ => Ok(None),
+    }
 }
 
 impl Ledger {
@@ -409,8 +411,9 @@ impl Ledger {
         let payload = (kind == EntryKind::Commands).then(|| entry.payload());
         let sent: Vec<Command> =
             payload.into_iter().flat_map(|payload| commands(payload).map_while(Result::ok)).collect();
-        let about_logs: Vec<_> = sent.iter().map(|command| open_log(command.body.as_slice())).collect();
-        let has_ids = about_logs.iter().flatten().any(|(command, _)| has_record_with_id(command));
+        let decoded: Vec<_> =
+            sent.iter().map(|command| EventsCommand::decode(command.body.as_slice()).ok()).collect();
+        let has_ids = decoded.iter().flatten().any(has_record_with_id);
         let executor_before = has_ids.then(|| self.executor.clone());
         let head_before = std::mem::replace(&mut self.head, *entry.header());
         let mut executed = Vec::new();
@@ -428,31 +431,39 @@ impl Ledger {
             self.schema = self.schema.max(asked);
             self.model.counts_from_end = self.schema.has(Feature::SafeDefaults);
         }
-        for (index, ((command, about_logs), done)) in (0..).zip(sent.iter().zip(&about_logs).zip(executed)) {
+        for (index, ((request, command), done)) in (0..).zip(sent.iter().zip(decoded).zip(executed)) {
             let known = self.outcomes.entry((done.client, done.number)).or_default();
             // A retry gets the outcome of the first execution, in this entry or an earlier one.
             if known.iter().any(|(op, _)| *op == done.op) {
                 continue;
             }
             known.push((done.op, done.outcome.clone()));
-            self.model.fields = JobFields::of(command.body.as_slice());
-            if let Some((command, field_sizes)) = about_logs {
+            let result = result_of(&done.outcome)?;
+            let Some(mut command) = command else { continue };
+            if let EventsCommand::History(command) = command {
+                self.objects.follow(command, result == Some(Ok(EventsAnswer::History(true))));
+                continue;
+            }
+            let Some(result) = result else { continue };
+            let body = request.body.as_slice();
+            let field_sizes = &optional_field_sizes(body);
+            self.model.fields = JobFields::of(body);
+            if is_about_logs(&command) {
                 let holder_after = &|batch: usize, name: &EventName| {
                     let before = (executor_before.as_ref()?, &head_before);
                     holder_after(before, entry, &sent[..=index as usize], batch, name)
                 };
-                let logged = Logged { index, command, field_sizes, outcome: &done.outcome, holder_after };
+                let logged = Logged { index, command: &command, field_sizes, result: &result, holder_after };
                 self.steps.record(self.model.log_command(&logged, compared)?, field_sizes);
                 continue;
             }
-            let (body, field_sizes) = open(command.body.as_slice());
-            let outcome = folded_outcome(&body, done.outcome)?;
-            if self.objects.follow(&body, &outcome) {
-                continue;
+            self.model.apply_longest_wait(&mut command, &result);
+            let said = (command, result);
+            // The models do not follow the revision that a restore requires, so they cannot judge its refusal.
+            if said.1.is_ok() || !limits_revision(body) {
+                self.steps.command(said.clone(), field_sizes);
             }
-            let body = self.model.with_longest_wait(&body, &outcome).map_or(body, Cow::Owned);
-            self.steps.command(&body, &field_sizes, &outcome);
-            self.model.command(index, &body, &outcome, compared)?;
+            self.model.command(index, said, compared)?;
         }
         if let BuiltinState::Events(state) = self.executor.state() {
             self.states.push_back((entry.op(), state.clone()));
@@ -478,7 +489,7 @@ impl Ledger {
         let before = states.next().unwrap_or(after);
         let op = entry.op();
         let now = entry.header().timestamp();
-        let ask = |state, question| logs::ask_with_uncommitted(state, question, op);
+
         let step = Step {
             op,
             now: now.as_nanos(),
@@ -486,17 +497,10 @@ impl Ledger {
             wakes: fires_timers(entry),
             is_timer_due: Events.next_wakeup(after).is_some_and(|at| at <= now),
             wakes_at_once: Events.next_wakeup(after) == Some(now.next()),
-            ask_before: &|question| ask(before, question),
-            ask: &|question| ask(after, question),
-            is_ready: &|question| Events.is_query_ready(after, &question),
+            ask_before: &|question| logs::ask_with_uncommitted(before, &question),
+            ask: &|question| logs::ask_with_uncommitted(after, &question),
+            is_ready: &|question| after.is_query_ready(&question),
             log_start: &|log| read_log(after, log, 0).start,
-            ask_jobs: &|question| {
-                if let FateView::Jobs(view) = after.fates(&FateQuery::Jobs(question)) {
-                    Some(view)
-                } else {
-                    None
-                }
-            },
             topics: &self.model.topics,
         };
         self.steps.entry(&step, compared)?;
@@ -553,11 +557,13 @@ impl Ledger {
         let next = Builtin.next_wakeup(self.executor.state());
         let left = next.filter(|at| *at <= now && *at > Timestamp::default());
         self.model.woken(left);
-        let reached =
-            |topic: &String| match ask(&self.executor, EventsQuery::Partition { topic: topic.clone() }) {
-                EventsView::Partition(partition) => partition.next_seq,
-                _ => 0,
-            };
+        let reached = |topic: &PartitionName| match ask(
+            &self.executor,
+            EventsQuery::Partition { topic: topic.clone() },
+        ) {
+            EventsView::Partition(partition) => partition.next_seq,
+            _ => 0,
+        };
         self.model.fire(|topic| if left.is_some() { reached(topic) } else { u64::MAX });
         let Some(at) = left else { return Ok(()) };
         let became_ready = self.ready_by_the_last_entry();
@@ -574,15 +580,12 @@ impl Ledger {
 
     /// Counts the events that the last executed entry made ready.
     fn ready_by_the_last_entry(&self) -> u64 {
-        let ready = |(op, state): &(Op, EventsState)| {
-            let state = BuiltinState::Events(state.clone());
-            let of_topic = |topic: &String| {
-                let question = BuiltinQuery::Events(EventsQuery::Partition { topic: topic.clone() });
-                match Builtin.query(&state, question, &mut QueryContext { op: *op }) {
-                    BuiltinView::Events(EventsView::Partition(partition)) => partition.next_seq,
+        let ready = |(_, state): &(Op, EventsState)| {
+            let of_topic =
+                |topic: &PartitionName| match state.view(&EventsQuery::Partition { topic: topic.clone() }) {
+                    EventsView::Partition(partition) => partition.next_seq,
                     _ => 0,
-                }
-            };
+                };
             self.model.topics().map(of_topic).sum::<u64>()
         };
         let mut last = self.states.iter().rev().map(ready);
@@ -602,7 +605,7 @@ impl Ledger {
         logs::audit_times(&self.model.topics, state)?;
         fences::audit(&self.model.topics, state, compared)?;
         self.model.audit_results(state, compared)?;
-        self.model.audit_fates(|question| state.fates(question), compared)
+        self.model.audit_fates(|question| state.view(question), compared)
     }
 
     /// Checks that no event needs a chunk that a node deletes. The oracle's state is at least as
@@ -628,8 +631,8 @@ fn fires_timers(entry: &Entry) -> bool {
     entry.header().kind() == EntryKind::Wakeup && !entry.header().changes_run()
 }
 
-fn has_record_with_id(command: &LogCommand) -> bool {
-    let LogCommand::Append { batches, .. } = command else { return false };
+fn has_record_with_id(command: &EventsCommand) -> bool {
+    let EventsCommand::Append { batches, .. } = command else { return false };
     batches.iter().flat_map(|batch| &batch.marked).any(|mark| mark.message_id.is_some())
 }
 
@@ -643,12 +646,14 @@ fn holder_after(
     name: &EventName,
 ) -> Option<u64> {
     let (last, earlier) = sent.split_last()?;
-    let (LogCommand::Append { log, transaction, mut batches }, _) = open_log(last.body.as_slice())? else {
+    let Ok(EventsCommand::Append { log, transaction, mut batches, .. }) =
+        EventsCommand::decode(last.body.as_slice())
+    else {
         return None;
     };
     batches.truncate(batch + 1);
     let question = EventsQuery::Event { topic: log.topic.clone(), event: name.clone() };
-    let body = LogCommand::Append { log, transaction, batches }.body().into();
+    let body = EventsCommand::Append { log, transaction, batches, changes: Vec::new() }.body();
     let mut payload = Batch::default();
     earlier.iter().for_each(|command| payload.push(command));
     payload.push(&Command { body, ..last.clone() });
@@ -663,16 +668,15 @@ fn holder_after(
 /// Reads a log from its start.
 fn read_log(state: &EventsState, log: LogId, bytes_max: u32) -> StablePage {
     let reads = vec![LogRead { log, from: 0, since_ms: None, bytes_max }];
-    state
-        .fates(&FateQuery::Logs { reads, bytes_max })
-        .into_log_pages()
-        .and_then(|mut pages| pages.pop())
-        .unwrap_or_default()
+    match state.view(&EventsQuery::Logs { reads, bytes_max }) {
+        EventsView::Logs(mut pages) => pages.pop().unwrap_or_default(),
+        _ => StablePage::default(),
+    }
 }
 
 fn ask(executor: &Executor<Builtin>, question: EventsQuery) -> EventsView {
     match executor.state() {
-        BuiltinState::Events(state) => logs::ask_with_uncommitted(state, question, executor.applied()),
+        BuiltinState::Events(state) => logs::ask_with_uncommitted(state, &question),
         _ => EventsView::Unknown,
     }
 }

@@ -5,15 +5,12 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinError;
-use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     Carried, Declaration, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView,
-    ExtendedAnswer, ExtendedCommand, FateQuery, FateView, Forwarded, Holder, KeptFrom, LogId, Settlement,
-    StablePage, Stored,
+    Forwarded, Holder, KeptFrom, LogId, Settlement, StablePage, Stored, Succession,
 };
-use chronon_core::kernel::Outcome;
+use chronon_core::model::PartitionName;
 use chronon_core::types::{Nanos, Op, Timestamp};
 
 use super::broken::Broken;
@@ -22,20 +19,20 @@ use super::fate::EventFate;
 use super::job_state::States;
 use super::logs::{Execution, Logged, Logs};
 use super::plans::Plans;
-use super::reports::{History, topic_of};
+use super::reports::History;
 use super::sources::Rewinds;
-use super::steps::Act;
+use super::steps::{Act, Said};
 use super::times::{OpTimes, Times};
 use super::topic::{Topic, check_due, nanos};
 use super::{Compared, fences};
-use crate::oracle::decode::events::JobFields;
+use crate::oracle::decode::events::{JobFields, is_about_jobs, partition_of};
 use crate::oracle::time_step::StepBack;
-use crate::workload::extended::as_base;
+use crate::workload::variants::elementary;
 
 /// The model of all topics in one partition.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Model {
-    pub topics: SortedMap<String, Topic>,
+    pub topics: SortedMap<PartitionName, Topic>,
     pub logs: Logs,
     /// The rewinds in all consensus groups, because a forward's source may be in any.
     pub rewinds: Rewinds,
@@ -46,11 +43,11 @@ pub(super) struct Model {
     /// The states around the current entry.
     states: Option<Arc<States>>,
     pub plans: Plans,
-    pub histories: SortedMap<String, History>,
+    pub histories: SortedMap<PartitionName, History>,
     /// True once the window of a message id begins at the end of its event.
     pub counts_from_end: bool,
     /// The id of the last deleted topic of each name, and true if the name is in use again.
-    closed: SortedMap<String, (u32, bool)>,
+    closed: SortedMap<PartitionName, (u32, bool)>,
     pub times: OpTimes,
     now: u64,
     op: Op,
@@ -83,7 +80,7 @@ impl Model {
     }
 
     /// Returns the names of all topics.
-    pub(super) fn topics(&self) -> impl Iterator<Item = &String> {
+    pub(super) fn topics(&self) -> impl Iterator<Item = &PartitionName> {
         self.topics.keys()
     }
 
@@ -102,44 +99,25 @@ impl Model {
     pub(super) fn command(
         &mut self,
         index: u32,
-        body: &[u8],
-        outcome: &Outcome,
+        (mut command, result): Said,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
-        if let Outcome::Refused(why) = outcome
-            && let Ok(BuiltinError::Events(EventsError::NotAMember)) = codec::decode(why.as_slice())
-        {
-            self.rejected(body, compared);
-        }
-        if let (Some(Ok(command)), Outcome::Done(answer)) = (ExtendedCommand::read(body), outcome) {
-            let answer = codec::decode(answer.as_slice());
-            let answer = answer.map_err(|error| {
-                Broken::new(
-                    "FateIsTrue",
-                    format!("expected a valid reply to an extended command, but it does not decode: {error}"),
-                )
-            })?;
-            return self.extended(index, &command, &answer, compared);
-        }
-        let Ok(command) = codec::decode::<EventsCommand>(body) else { return Ok(()) };
-        let answer = match outcome {
-            Outcome::Done(answer) => codec::decode::<EventsAnswer>(answer.as_slice()),
-            Outcome::Refused(why) => {
-                let why = codec::decode(why.as_slice());
-                if let Ok(BuiltinError::Events(EventsError::NotScheduled(_))) = why {
-                    compared.fate(EventFate::TooLate);
-                }
-                let is_gone =
-                    |why| matches!(why, EventsError::NotScheduled(_) | EventsError::UnknownEvent(_));
-                return match why {
-                    Ok(BuiltinError::Events(why)) if is_gone(why.clone()) => self.check_too_late(&command),
-                    _ => Ok(()),
-                };
+        match result {
+            Ok(answer) if is_about_jobs(&command) => {
+                self.job_command(&partition_of(&mut command), (&command, &answer), compared)
             }
-            _ => return Ok(()),
-        };
-        let Ok(answer) = answer else { return Ok(()) };
-        self.executed(index, (command, answer), None, compared)
+            Ok(answer) => self.answered(index, &command, &answer, compared),
+            Err(EventsError::NotAMember) => {
+                self.rejected(&command, compared);
+                Ok(())
+            }
+            Err(EventsError::NotScheduled(_)) => {
+                compared.fate(EventFate::TooLate);
+                self.check_too_late(&command)
+            }
+            Err(EventsError::UnknownEvent(_)) => self.check_too_late(&command),
+            Err(_) => Ok(()),
+        }
     }
 
     /// Records and checks a command about logs or transactions. Returns its effects, by topic.
@@ -147,7 +125,7 @@ impl Model {
         &mut self,
         logged: &Logged<'_>,
         compared: &mut Compared,
-    ) -> Result<Vec<(String, Act)>, Broken> {
+    ) -> Result<Vec<(PartitionName, Act)>, Broken> {
         let times = self.at();
         let Self { logs, topics, histories, fields, .. } = self;
         Execution { logged, fields, logs, topics, histories, times, compared, acts: Vec::new() }.run()
@@ -155,7 +133,7 @@ impl Model {
 
     /// Makes the due events ready at a wake-up. `below` returns the position at which a topic stops,
     /// which matters only if the wake-up reaches its limit.
-    pub(super) fn fire(&mut self, below: impl Fn(&String) -> u64) {
+    pub(super) fn fire(&mut self, below: impl Fn(&PartitionName) -> u64) {
         self.topics.iter_mut().for_each(|(name, topic)| topic.order.wake(self.now, below(name)));
     }
 
@@ -170,8 +148,8 @@ impl Model {
 
     /// Checks that a cancel or reschedule was too late only if its event was no longer scheduled.
     fn check_too_late(&self, command: &EventsCommand) -> Result<(), Broken> {
-        let (EventsCommand::Cancel { topic, event } | EventsCommand::Reschedule { topic, event, .. }) =
-            command
+        let (EventsCommand::CancelHolder { topic, event }
+        | EventsCommand::RescheduleHolder { topic, event, .. }) = command
         else {
             return Ok(());
         };
@@ -188,38 +166,30 @@ impl Model {
     }
 
     /// Records the size of a topic's table of message ids.
-    pub(super) fn counted_ids(&mut self, topic: &str, ids: u64) {
+    pub(super) fn counted_ids(&mut self, topic: &PartitionName, ids: u64) {
         self.topics.get_mut(topic).into_iter().for_each(|topic| topic.crowding.counted(ids));
     }
 
     /// Records a command that was rejected because its sender is not a member.
-    fn rejected(&mut self, body: &[u8], compared: &mut Compared) {
-        let (topic, group, member, settlements) = match (ExtendedCommand::read(body), codec::decode(body)) {
-            (Some(Ok(ExtendedCommand::Settle { topic, group, member, settlements, .. })), _) => {
-                (topic, group, member, settlements.into_iter().map(|(settlement, _)| settlement).collect())
-            }
-            (_, Ok(EventsCommand::Settle { topic, group, member, settlements, .. })) => {
-                (topic, group, member, settlements)
-            }
-            _ => return,
-        };
+    fn rejected(&mut self, command: &EventsCommand, compared: &mut Compared) {
+        let EventsCommand::Settle { topic, group, member, settlements, .. } = command else { return };
         let times = self.at();
-        if let Some(known) = self.topics.get_mut(&topic).and_then(|topic| topic.groups.get_mut(&group)) {
-            known.rejected(member, &settlements, times, compared);
+        if let Some(known) = self.topics.get_mut(topic).and_then(|topic| topic.groups.get_mut(group)) {
+            known.rejected(*member, settlements, times, compared);
         }
     }
 
-    /// Records and checks an extended command.
-    fn extended(
+    /// Records and checks the elementary commands that make up a command, and then what it adds to them.
+    fn answered(
         &mut self,
         index: u32,
-        command: &ExtendedCommand,
-        answer: &ExtendedAnswer,
+        command: &EventsCommand,
+        answer: &EventsAnswer,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         let before = match command {
-            ExtendedCommand::Recur { topic, schedule, .. } => self.plans.state(topic, schedule),
-            ExtendedCommand::Declare(declaration) => {
+            EventsCommand::Recur { topic, schedule, .. } => self.plans.state(topic, schedule),
+            EventsCommand::Declare(declaration) => {
                 let topic = self.topics.get(&declaration.topic);
                 let kept = declaration.kept.iter().filter_map(|name| Some(topic?.names.get(name)?.offset));
                 self.plans.check_declaration(declaration, answer, kept, self.now)?;
@@ -227,33 +197,30 @@ impl Model {
             }
             _ => None,
         };
-        match (command, answer) {
-            (ExtendedCommand::Job { topic, command }, ExtendedAnswer::Job(answer)) => {
-                return self.job_command(topic, (command, answer), compared);
-            }
-            (ExtendedCommand::Settle { topic, group, settlements, .. }, _) => {
-                let filtered = settlements.iter().filter(|(_, is_filtered)| *is_filtered);
-                let filtered = filtered.map(|(settlement, _)| (group.clone(), settlement.seq));
-                self.topics.entry(topic.clone()).or_default().jobs.filtered.extend(filtered);
-            }
-            _ => {}
+        if let EventsCommand::Settle { topic, group, settlements, notes, .. } = command {
+            let filtered = settlements.iter().zip(&notes.filtered).filter(|(_, is_filtered)| **is_filtered);
+            let filtered = filtered.map(|(settlement, _)| (group.clone(), settlement.seq));
+            self.topics.entry(topic.clone()).or_default().jobs.filtered.extend(filtered);
         }
-        for base in as_base(command.clone(), answer.clone()) {
-            self.executed(index, base, Some(command), compared)?;
+        let is_replacement = matches!(command, EventsCommand::Replace { .. });
+        for step in elementary(command.clone(), answer.clone()) {
+            self.executed(index, step, is_replacement, compared)?;
         }
         match command {
-            ExtendedCommand::Reschedule { topic, offset, ttl_ms: Some(ttl_ms), .. } => {
+            EventsCommand::Reschedule { topic, offset, ttl_ms: Some(ttl_ms), .. } => {
                 self.topics.entry(topic.clone()).or_default().move_expiry(*offset, *ttl_ms, self.now);
                 Ok(())
             }
-            ExtendedCommand::Fence { topic, half, .. } => {
+            EventsCommand::Fence { topic, half, .. } => {
                 let parent = self.topics.entry(topic.clone()).or_default();
                 parent.fences.push(*half);
                 parent.fenced_below.get_or_insert(parent.accepted);
                 Ok(())
             }
-            ExtendedCommand::Recur { topic, schedule, revision, .. }
-            | ExtendedCommand::Declare(Declaration { topic, schedule, revision, .. }) => {
+            EventsCommand::Recur {
+                topic, schedule, succession: Succession::KeepsPause(revision), ..
+            }
+            | EventsCommand::Declare(Declaration { topic, schedule, revision, .. }) => {
                 if revision.is_some() && *revision != before.map(|(revision, _)| revision) {
                     let what = format!(
                         "expected a change of schedule {schedule} that requires revision {revision:?} \
@@ -263,7 +230,7 @@ impl Model {
                     return Err(Broken::new("PlannedOnce", what));
                 }
                 let is_paused = match command {
-                    ExtendedCommand::Declare(Declaration { transfer: Some(transfer), .. }) => {
+                    EventsCommand::Declare(Declaration { transfer: Some(transfer), .. }) => {
                         transfer.is_paused
                     }
                     _ => before.is_some_and(|(_, is_paused)| is_paused),
@@ -273,7 +240,7 @@ impl Model {
                 }
                 Ok(())
             }
-            ExtendedCommand::Cancel { topic, .. } | ExtendedCommand::Replace { topic, .. } => self
+            EventsCommand::Cancel { topic, .. } | EventsCommand::Replace { topic, .. } => self
                 .histories
                 .entry(topic.clone())
                 .or_default()
@@ -282,16 +249,15 @@ impl Model {
         }
     }
 
-    /// Records and checks a base command. `extended` is the command that it was
-    /// derived from, if any.
+    /// Records and checks an elementary command, which may be a part of a replacement.
     fn executed(
         &mut self,
         index: u32,
-        (command, answer): (EventsCommand, EventsAnswer),
-        extended: Option<&ExtendedCommand>,
+        (mut command, answer): (EventsCommand, EventsAnswer),
+        is_replacement: bool,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
-        let name = super::steps::topic_of(&command);
+        let name = &partition_of(&mut command);
         if let Some(topic) = self.topics.get_mut(name) {
             self.logs.check_staged_ids((name, topic), &command, &answer)?;
         }
@@ -299,11 +265,8 @@ impl Model {
         let stored = |item| Stored { op: times.op, index, item };
         let fields = &self.fields;
         let with_job = |item| (stored(item), fields.get(item));
-        if let Some(topic) = topic_of(&command) {
-            let history = self.histories.entry(topic.clone()).or_default();
-            history.record((&command, &answer), extended, times.now);
-        }
-        fences::check(&self.topics, (&command, &answer), (extended, fields), times.now, compared)?;
+        self.histories.entry(name.clone()).or_default().record((&command, &answer), times.now);
+        fences::check(&self.topics, (&command, &answer), (is_replacement, fields), times.now, compared)?;
         self.plans.told(&command, &answer, times.now, compared)?;
         match (command, answer) {
             (EventsCommand::Open { topic, config, id }, _) => {
@@ -356,14 +319,14 @@ impl Model {
             }
             (EventsCommand::Restore { topic, events }, EventsAnswer::Published(results)) => {
                 let topic = self.topics.entry(topic).or_default();
-                for (item, restored) in (0..).zip(events.iter().zip(&results)) {
+                for (item, restored) in (0..).zip(events.iter().map(|(event, _)| event).zip(&results)) {
                     topic.restored(restored, with_job(item), times.now, compared)?;
                 }
                 Ok(())
             }
             (EventsCommand::Remember { topic, names }, EventsAnswer::Remembered(taken)) => {
                 let topic = self.topics.entry(topic).or_default();
-                for (past, taken) in names.iter().zip(taken) {
+                for ((past, _), taken) in names.iter().zip(taken) {
                     topic.remembered(past, taken, times.now, compared)?;
                 }
                 Ok(())
@@ -397,7 +360,7 @@ impl Model {
                 }
                 Ok(())
             }
-            (EventsCommand::Cancel { topic, event }, EventsAnswer::Cancelled { offset }) => {
+            (EventsCommand::CancelHolder { topic, event }, EventsAnswer::CancelledHolder { offset }) => {
                 let topic = self.topics.entry(topic).or_default();
                 let known = topic.names.get(&event);
                 if let Some(own) = known.map(|known| known.offset).filter(|own| *own != offset) {
@@ -412,7 +375,10 @@ impl Model {
                 compared.fate(EventFate::Cancelled);
                 Ok(())
             }
-            (EventsCommand::Reschedule { topic, due, .. }, EventsAnswer::Rescheduled { offset, due_ms }) => {
+            (
+                EventsCommand::RescheduleHolder { topic, due, .. },
+                EventsAnswer::Rescheduled { offset, due_ms },
+            ) => {
                 let topic = self.topics.entry(topic).or_default();
                 topic.check_waits(offset, "rescheduled")?;
                 check_due(due, due_ms, times.now)?;
@@ -618,7 +584,7 @@ impl Model {
             topic.check_groups(&names, &partition, compared)?;
             topic.names = names;
         }
-        let EventsView::Recurring(unplanned) = ask(EventsQuery::Unplanned) else {
+        let EventsView::Recurring(unplanned) = ask(EventsQuery::AllUnplanned) else {
             return Err(Broken::new(
                 "PlannedOnce",
                 "expected a list of the recurring schedules that need new occurrences, but the query \
@@ -642,7 +608,7 @@ impl Model {
     /// Compares the reported fates with the histories.
     pub(super) fn audit_fates(
         &mut self,
-        ask: impl Fn(&FateQuery) -> FateView,
+        ask: impl Fn(&EventsQuery) -> EventsView,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         let mut histories = self

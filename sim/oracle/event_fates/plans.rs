@@ -6,8 +6,9 @@
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::events::{
-    Declaration, EventName, EventsAnswer, EventsCommand, ExtendedAnswer, NewEvent, Published, RecurringView,
+    Declaration, EventName, EventsAnswer, EventsCommand, NewEvent, Published, RecurringView,
 };
+use chronon_core::model::PartitionName;
 use chronon_core::types::Op;
 
 use super::Compared;
@@ -17,7 +18,7 @@ use crate::oracle::time_step::StepBack;
 
 /// All schedules, by topic and name.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Plans(SortedMap<(String, String), Schedule>);
+pub(super) struct Plans(SortedMap<(PartitionName, String), Schedule>);
 
 #[derive(Clone, Debug)]
 struct Schedule {
@@ -88,7 +89,7 @@ impl Plans {
                         known.until_ms = *until_ms;
                         known.planned.extend(published.iter().filter_map(|result| match result {
                             Published::Accepted { offset, due_ms } => Some((*offset, nanos(*due_ms))),
-                            Published::Duplicate { .. } | Published::Refused(_) => None,
+                            Published::Duplicate { .. } | Published::KeyMoved | Published::Refused(_) => None,
                         }));
                         for (event, result) in events.iter().zip(published) {
                             if let Published::Accepted { offset, .. } = result {
@@ -118,11 +119,11 @@ impl Plans {
                 known.map_or(Ok(()), |known| known.check_withdrawn(schedule, withdrawn, now))
             }
             // A user may cancel or move a single occurrence.
-            (EventsCommand::Cancel { topic, .. }, EventsAnswer::Cancelled { offset }) => {
+            (EventsCommand::CancelHolder { topic, .. }, EventsAnswer::CancelledHolder { offset }) => {
                 self.cancelled(topic, *offset);
                 Ok(())
             }
-            (EventsCommand::Reschedule { topic, .. }, EventsAnswer::Rescheduled { offset, due_ms }) => {
+            (EventsCommand::RescheduleHolder { topic, .. }, EventsAnswer::Rescheduled { offset, due_ms }) => {
                 let dues = self.of_topic(topic).filter_map(|known| known.planned.get_mut(offset));
                 dues.for_each(|due| *due = nanos(*due_ms));
                 Ok(())
@@ -131,11 +132,11 @@ impl Plans {
         }
     }
 
-    pub(super) fn cancelled(&mut self, topic: &str, offset: u64) {
+    pub(super) fn cancelled(&mut self, topic: &PartitionName, offset: u64) {
         self.of_topic(topic).for_each(|known| _ = known.planned.remove(&offset));
     }
 
-    fn of_topic(&mut self, topic: &str) -> impl Iterator<Item = &mut Schedule> {
+    fn of_topic(&mut self, topic: &PartitionName) -> impl Iterator<Item = &mut Schedule> {
         self.0.iter_mut().filter(move |((name, _), _)| name == topic).map(|(_, known)| known)
     }
 
@@ -144,7 +145,7 @@ impl Plans {
     pub(super) fn check_declaration(
         &mut self,
         Declaration { topic, schedule, after_ms, stale_from_ms, transfer, kept: kept_names, .. }: &Declaration,
-        answer: &ExtendedAnswer,
+        answer: &EventsAnswer,
         kept: impl Iterator<Item = u64>,
         now: u64,
     ) -> Result<(), Broken> {
@@ -165,7 +166,7 @@ impl Plans {
         }
         // A schedule that arrives from another partition continues where it stopped there.
         expected_ms = transfer.and_then(|transfer| transfer.until_ms).unwrap_or(expected_ms);
-        if let ExtendedAnswer::Base(EventsAnswer::Recurs { until_ms, withdrawn, .. }) = answer
+        if let EventsAnswer::Recurs { until_ms, withdrawn, .. } = answer
             && *until_ms == expected_ms
             && !withdrawn.iter().any(|offset| staying.contains(offset))
         {
@@ -179,17 +180,17 @@ impl Plans {
     }
 
     /// Returns a schedule's revision, and whether it is paused.
-    pub(super) fn state(&self, topic: &str, schedule: &str) -> Option<(Op, bool)> {
-        self.0.get(&(topic.to_owned(), schedule.to_owned())).map(|known| (known.revision, known.is_paused))
+    pub(super) fn state(&self, topic: &PartitionName, schedule: &str) -> Option<(Op, bool)> {
+        self.0.get(&(topic.clone(), schedule.to_owned())).map(|known| (known.revision, known.is_paused))
     }
 
     /// Keeps the pause of a schedule that has just been changed.
-    pub(super) fn keep_paused(&mut self, topic: &str, schedule: &str) {
-        self.0.entry((topic.to_owned(), schedule.to_owned())).and_modify(|known| known.is_paused = true);
+    pub(super) fn keep_paused(&mut self, topic: &PartitionName, schedule: &str) {
+        self.0.entry((topic.clone(), schedule.to_owned())).and_modify(|known| known.is_paused = true);
     }
 
     /// Drops the schedules of a deleted topic.
-    pub(super) fn forget(&mut self, topic: &str) {
+    pub(super) fn forget(&mut self, topic: &PartitionName) {
         self.0.retain(|(of, _), _| of != topic);
     }
 
@@ -252,7 +253,7 @@ fn half_of(events: &[NewEvent], published: &[Published], until_ms: i64) -> u64 {
         .zip(published)
         .filter_map(|(_, result)| match result {
             Published::Accepted { due_ms, .. } => Some(*due_ms),
-            Published::Duplicate { .. } | Published::Refused(_) => None,
+            Published::Duplicate { .. } | Published::KeyMoved | Published::Refused(_) => None,
         })
         .collect();
     dues.order();

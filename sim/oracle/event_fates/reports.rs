@@ -8,9 +8,9 @@
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
     ATTEMPTS_KEPT, AttemptOutcome, Disposition, EventName, EventState, EventStatus, EventsAnswer,
-    EventsCommand, ExtendedAnswer, ExtendedCommand, FateQuery, FateReport, FateView, NewEvent, Published,
-    Settled,
+    EventsCommand, EventsQuery, EventsView, FateReport, NewEvent, Published, Settled,
 };
+use chronon_core::model::PartitionName;
 
 use super::Compared;
 use super::broken::Broken;
@@ -49,13 +49,8 @@ struct Delivery {
 }
 
 impl History {
-    /// Records a command as a base command. `extended` is its original, if it had one.
-    pub(super) fn record(
-        &mut self,
-        (command, answer): (&EventsCommand, &EventsAnswer),
-        extended: Option<&ExtendedCommand>,
-        now: u64,
-    ) {
+    /// Records an elementary command.
+    pub(super) fn record(&mut self, (command, answer): (&EventsCommand, &EventsAnswer), now: u64) {
         let mut accept = |event: &NewEvent, result: &Published, restored| {
             if let Published::Accepted { offset, due_ms } = result {
                 let due = nanos(*due_ms);
@@ -80,13 +75,9 @@ impl History {
                 results.for_each(|(sent, result)| accept(&sent.event, result, SortedMap::new()));
             }
             (EventsCommand::Restore { events, .. }, EventsAnswer::Published(results)) => {
-                for (item, (restored, result)) in events.iter().zip(results).enumerate() {
-                    let status = |place: usize| match extended {
-                        Some(ExtendedCommand::Restore { events, .. }) => {
-                            events[item].1.get(place).copied().unwrap_or(EventStatus::Processed)
-                        }
-                        _ => EventStatus::Processed,
-                    };
+                for ((restored, statuses), result) in events.iter().zip(results) {
+                    let status =
+                        |place: usize| statuses.get(place).copied().unwrap_or(EventStatus::Processed);
                     let endings = restored.endings.iter().enumerate();
                     let endings = endings.map(|(place, ending)| {
                         (ending.group.clone(), ending.dead.is_none().then(|| status(place)))
@@ -94,7 +85,7 @@ impl History {
                     accept(&restored.event, result, endings.collect());
                 }
             }
-            (_, EventsAnswer::Cancelled { offset }) => self.cancel(*offset),
+            (_, EventsAnswer::CancelledHolder { offset }) => self.cancel(*offset),
             (_, EventsAnswer::Rescheduled { offset, due_ms }) => {
                 self.events.entry(*offset).and_modify(|event| event.due = nanos(*due_ms));
             }
@@ -106,7 +97,7 @@ impl History {
                         .and_modify(|event| (event.is_cancelled, event.is_tracked) = (true, false));
                 }
             }
-            _ => self.record_consumption((command, answer), extended),
+            _ => self.record_consumption((command, answer)),
         }
     }
 
@@ -144,20 +135,19 @@ impl History {
         self.offsets.entry(name.clone()).or_default().insert(offset);
     }
 
-    fn record_consumption(
-        &mut self,
-        said: (&EventsCommand, &EventsAnswer),
-        extended: Option<&ExtendedCommand>,
-    ) {
+    fn record_consumption(&mut self, said: (&EventsCommand, &EventsAnswer)) {
         match said {
-            (EventsCommand::Settle { group, settlements, .. }, EventsAnswer::Settled { results, .. }) => {
+            (
+                EventsCommand::Settle { group, settlements, notes, .. },
+                EventsAnswer::Settled { results, .. },
+            ) => {
                 let done = settlements
                     .iter()
                     .zip(results)
                     .enumerate()
                     .filter(|(_, (_, result))| **result == Settled::Done);
                 for (place, (settlement, _)) in done {
-                    let is_filtered = matches!(extended, Some(ExtendedCommand::Settle { settlements, .. }) if settlements[place].1);
+                    let is_filtered = notes.filtered.get(place) == Some(&true);
                     match settlement.disposition {
                         Disposition::Ack if is_filtered => {
                             let delivery = self.delivery(settlement.seq, group);
@@ -187,26 +177,26 @@ impl History {
     /// Checks that a cancel or a replacement has left no other event with its message id scheduled.
     pub(super) fn check_none_left(
         &self,
-        (command, answer): (&ExtendedCommand, &ExtendedAnswer),
+        (command, answer): (&EventsCommand, &EventsAnswer),
         now: u64,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         let (name, spared, cancelled) = match (command, answer) {
-            (ExtendedCommand::Cancel { event, .. }, ExtendedAnswer::Cancelled(cancelled)) => {
+            (EventsCommand::Cancel { event, .. }, EventsAnswer::Cancelled(cancelled)) => {
                 (event, None, cancelled)
             }
             (
-                ExtendedCommand::Replace { event, .. },
-                ExtendedAnswer::Replaced { published: Published::Accepted { offset, .. }, cancelled },
+                EventsCommand::Replace { event, .. },
+                EventsAnswer::Replaced { published: Published::Accepted { offset, .. }, cancelled },
             ) => (&event.name, Some(*offset), cancelled),
-            (_, ExtendedAnswer::Replaced { published, cancelled }) if !cancelled.is_empty() => {
+            (_, EventsAnswer::Replaced { published, cancelled }) if !cancelled.is_empty() => {
                 return Err(untrue(format!(
                     "expected a replacement that got {published:?} to cancel nothing, but it cancelled {cancelled:?}"
                 )));
             }
             (
-                ExtendedCommand::Replace { event, rearms: true, .. },
-                ExtendedAnswer::Replaced { published: Published::Duplicate { .. }, .. },
+                EventsCommand::Replace { event, rearms: true, .. },
+                EventsAnswer::Replaced { published: Published::Duplicate { .. }, .. },
             ) => {
                 return Err(untrue(format!(
                     "expected a replacement that rearms to publish {:?} again, but it was a duplicate",
@@ -214,8 +204,8 @@ impl History {
                 )));
             }
             (
-                ExtendedCommand::Replace { event, .. },
-                ExtendedAnswer::Replaced { published: Published::Duplicate { offset }, .. },
+                EventsCommand::Replace { event, .. },
+                EventsAnswer::Replaced { published: Published::Duplicate { offset }, .. },
             ) => return self.check_has_fired(&event.name, *offset, now),
             _ => return Ok(()),
         };
@@ -250,15 +240,15 @@ impl History {
     /// Compares the report for every message id with the history.
     pub(super) fn audit(
         &mut self,
-        (name, topic): (&str, &Topic),
-        ask: impl Fn(&FateQuery) -> FateView,
+        (name, topic): (&PartitionName, &Topic),
+        ask: impl Fn(&EventsQuery) -> EventsView,
         now: u64,
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         let mut forgotten = Vec::new();
         for event_name in self.offsets.keys() {
-            let FateView::Named(named) =
-                ask(&FateQuery::Named { topic: name.to_owned(), event: event_name.clone() })
+            let EventsView::Named(named) =
+                ask(&EventsQuery::Named { topic: name.clone(), event: event_name.clone() })
             else {
                 return Err(untrue(format!(
                     "expected topic {name} to report event statuses, but it reports none"
@@ -406,27 +396,6 @@ impl Delivery {
             EventStatus::Discarded => self.discarded,
             _ => true,
         }
-    }
-}
-
-/// Returns the topic of a command that can change an event's status.
-pub(super) fn topic_of(command: &EventsCommand) -> Option<&String> {
-    use EventsCommand as C;
-    match command {
-        C::Publish { topic, .. }
-        | C::Occur { topic, .. }
-        | C::Forward { topic, .. }
-        | C::Restore { topic, .. }
-        | C::Cancel { topic, .. }
-        | C::Reschedule { topic, .. }
-        | C::Recur { topic, .. }
-        | C::Pause { topic, .. }
-        | C::Forget { topic, .. }
-        | C::Settle { topic, .. }
-        | C::Discard { topic, .. }
-        | C::Seek { topic, .. }
-        | C::DeleteGroup { topic, .. } => Some(topic),
-        _ => None,
     }
 }
 

@@ -2,7 +2,6 @@
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{EventName, EventsCommand, GrantId, Published, Source};
-use chronon_core::model::PublishOutcome;
 use chronon_core::types::Op;
 
 use super::Compared;
@@ -95,7 +94,7 @@ impl Sources {
                 }
             }
             // The child of a split decides on it.
-            Some(result) if PublishOutcome::from(result) == PublishOutcome::KeyMoved => {}
+            Some(Published::KeyMoved) => {}
             Some(Published::Refused(_)) => {
                 let last = known.refused.entry(grant.seq).or_default();
                 *last = grant.op.max(*last);

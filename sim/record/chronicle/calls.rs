@@ -317,6 +317,7 @@ fn receipt_text(receipt: &Receipt) -> String {
     match &receipt.published {
         Published::Accepted { offset, .. } => format!("accepted at offset {offset} of partition {partition}"),
         Published::Duplicate { offset } => format!("a duplicate of offset {offset} of partition {partition}"),
+        Published::KeyMoved => format!("a key that has left partition {partition}"),
         Published::Refused(refusal) => format!("refused: {refusal}"),
     }
 }

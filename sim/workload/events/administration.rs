@@ -2,6 +2,7 @@
 //! and the handling of dead letters.
 
 use chronon_core::events::{Carried, EventsCommand, GroupChange, Holder, Start, TopicConfig};
+use chronon_core::model::{PartitionName, Retention};
 use chronon_core::types::{GroupId, Nanos, Timestamp};
 
 use super::{EventClients, GROUPS, TOPICS};
@@ -12,7 +13,7 @@ impl EventClients {
     pub(super) fn open(
         &self,
         group: GroupId,
-        topic: String,
+        topic: PartitionName,
         is_paused: bool,
         draw: &mut Draw,
     ) -> EventsCommand {
@@ -25,14 +26,16 @@ impl EventClients {
         if self.is_unusual(draw) {
             // With the known revision, the other limits must be ignored.
             config.revision -= draw.below(2).min(revision);
-            (config.kept_max, config.dead_max) = (draw.below(5), draw.below(3) as u32);
+            config.retention = Retention::Queue(draw.below(5));
+            config.dead_max = draw.below(3) as u32;
         }
         EventsCommand::Open { topic, config, id }
     }
 
     /// The first topic retains every unsettled event. The second has limits on age and size.
-    pub(super) fn config(&self, topic: &str) -> TopicConfig {
-        let (limits, is_limited) = (self.limits, topic == TOPICS[1]);
+    pub(super) fn config(&self, topic: &PartitionName) -> TopicConfig {
+        let limits = self.limits;
+        let is_limited = topic.topic == TOPICS[1];
         TopicConfig {
             revision: 1,
             payload_bytes_max: limits.payload_bytes_max,
@@ -40,7 +43,7 @@ impl EventClients {
             dedup_window: Nanos::from_nanos(limits.dedup_window_ns),
             dedup_ids_max: limits.dedup_ids_max,
             strict: limits.strict,
-            kept_max: limits.kept_max,
+            retention: Retention::of_number(limits.kept_max),
             dead_max: limits.dead_max,
             retain_age: is_limited.then_some(Nanos::from_nanos(limits.retain_age_ns)),
             retain_bytes: is_limited.then_some(limits.retain_bytes),
@@ -50,7 +53,7 @@ impl EventClients {
     }
 
     /// Removes old events by position, or sometimes by age or size.
-    pub(super) fn retain(&self, topic: String, draw: &mut Draw) -> EventsCommand {
+    pub(super) fn retain(&self, topic: PartitionName, draw: &mut Draw) -> EventsCommand {
         let (mut age, mut bytes, mut below) = (None, None, None);
         match if self.unusual_ppm > 0 { draw.below(3) } else { 0 } {
             0 => below = Some(draw.below(200)),
@@ -61,7 +64,7 @@ impl EventClients {
     }
 
     /// Sometimes returns a deleted or paused topic, so that it is reopened.
-    pub(super) fn wants_opening(&self, group: GroupId, draw: &mut Draw) -> Option<String> {
+    pub(super) fn wants_opening(&self, group: GroupId, draw: &mut Draw) -> Option<PartitionName> {
         let mut known = self.topics.iter().filter(|((of, _), _)| *of == group);
         let ((_, topic), _) = known.find(|(_, (_, revision, pauses))| *revision == 0 || *pauses)?;
         (draw.below(4) == 0).then(|| topic.clone())
@@ -78,7 +81,7 @@ impl EventClients {
                 pauses: false,
             };
         }
-        let (topic, consumers) = ((*draw.pick(&TOPICS)).to_owned(), (*draw.pick(&GROUPS)).to_owned());
+        let (topic, consumers) = (PartitionName::from(*draw.pick(&TOPICS)), (*draw.pick(&GROUPS)).to_owned());
         match draw.below(12) {
             10 => {
                 let is_paused = draw.below(4) > 0;
@@ -112,7 +115,7 @@ impl EventClients {
 
     /// Builds a compaction command. It relocates some scheduled or ready events and a schedule, and
     /// frees a finished event.
-    pub(super) fn carry(&mut self, group: GroupId, topic: String, draw: &mut Draw) -> EventsCommand {
+    pub(super) fn carry(&mut self, group: GroupId, topic: PartitionName, draw: &mut Draw) -> EventsCommand {
         let place = (group, topic.clone());
         let accepted = self.accepted.get(&place).into_iter().flatten().filter(|_| draw.coin());
         let scheduled =
@@ -131,7 +134,7 @@ impl EventClients {
     }
 
     /// Redrives or discards some dead letters, plus one position that may not be a dead letter.
-    pub(super) fn revive(&mut self, group: GroupId, topic: String, draw: &mut Draw) -> EventsCommand {
+    pub(super) fn revive(&mut self, group: GroupId, topic: PartitionName, draw: &mut Draw) -> EventsCommand {
         let consumers = (*draw.pick(&GROUPS)).to_owned();
         let dead = self.dead.entry((group, topic.clone(), consumers.clone())).or_default();
         let mut letters: Vec<u64> = (0..LETTERS).filter_map(|_| dead.pop_first()).collect();

@@ -1,9 +1,10 @@
 //! Builds the commands of consumers: joining a group, claiming, settling and forwarding.
 
 use chronon_core::events::{
-    Disposition, Due, EventsCommand, Forwarded, GrantId, GroupOptions, MemberId, Mode, NewEvent, Settlement,
-    Source, Start,
+    Disposition, Due, EventsCommand, Forwarded, GrantId, GroupOptions, MemberId, Mode, NewEvent, SettleNotes,
+    Settlement, Source, Start,
 };
+use chronon_core::model::PartitionName;
 use chronon_core::types::{GroupId, Nanos};
 
 use super::{EventClients, FORWARDS, GROUPS, ONWARD, TOPICS, forwards, group_of, topic_of};
@@ -31,7 +32,14 @@ impl EventClients {
         let known = self.members.entry((group, member)).or_default();
         let settlements = foreign.into_iter().chain(known.answers(self.model.poison_ppm, draw)).collect();
         let after = Some(known.open.last_key_value().map(|(grant, _)| *grant).unwrap_or_default());
-        EventsCommand::Settle { topic, group: consumers, member, settlements, after }
+        EventsCommand::Settle {
+            topic,
+            group: consumers,
+            member,
+            settlements,
+            after,
+            notes: SettleNotes::default(),
+        }
     }
 
     /// Forwards a member's deliveries to the second topic, and settles those known to have arrived.
@@ -48,7 +56,14 @@ impl EventClients {
             };
             let settlements = arrived.into_iter().map(ends).collect();
             let after = Some(known.open.last_key_value().map(|(grant, _)| *grant).unwrap_or_default());
-            return EventsCommand::Settle { topic, group: ONWARD.to_owned(), member, settlements, after };
+            return EventsCommand::Settle {
+                topic,
+                group: ONWARD.to_owned(),
+                member,
+                settlements,
+                after,
+                notes: SettleNotes::default(),
+            };
         }
         let id = self.topics.get(&(group, topic.clone())).map_or(1, |(id, ..)| *id);
         let source = Source { partition: id, group: ONWARD.to_owned() };
@@ -59,7 +74,7 @@ impl EventClients {
         };
         let events = waiting.into_iter().map(forwarded).collect();
         let settled = settled.unwrap_or_default();
-        EventsCommand::Forward { topic: TOPICS[1].to_owned(), source, settled, events }
+        EventsCommand::Forward { topic: PartitionName::from(TOPICS[1]), source, settled, events }
     }
 
     /// Returns a session's member id, which changes with each client id. Some members of the first
@@ -67,7 +82,7 @@ impl EventClients {
     pub(super) fn member_of(&self, asking: Asking) -> MemberId {
         let member = MemberId(u128::from(asking.client) << 32 | u128::from(asking.life));
         let is_chosen = is_chosen(u64::from(asking.client), self.model.forward_ppm);
-        if is_chosen && topic_of(member) == TOPICS[0] { MemberId(member.0 | FORWARDS) } else { member }
+        if is_chosen && topic_of(member).topic == TOPICS[0] { MemberId(member.0 | FORWARDS) } else { member }
     }
 
     /// Attaches a member. With zero credits it stays a member but gets no deliveries.
@@ -83,7 +98,7 @@ impl EventClients {
             if self.is_unusual(draw) { *draw.pick(&[99, 100, 500]) } else { draw.between(1000, 5000) };
         let lease = Nanos::from_millis(lease_ms);
         let (topic, insists) = (topic_of(member), draw.coin());
-        EventsCommand::Attach { topic, group, options, insists, member, credits, lease }
+        EventsCommand::Attach { topic, group, options, insists, member, credits, lease, worker: None }
     }
 
     pub(super) fn claim(&self, partition: GroupId, member: MemberId, draw: &mut Draw) -> EventsCommand {
@@ -91,7 +106,7 @@ impl EventClients {
         let (count, lease) =
             (draw.between(1, u64::from(self.limits.credits)) as u32, Nanos::from_millis(5000));
         let (topic, insists) = (topic_of(member), draw.coin());
-        EventsCommand::Claim { topic, group, options, insists, member, count, lease }
+        EventsCommand::Claim { topic, group, options, insists, member, count, lease, worker: None }
     }
 
     fn options(&self, partition: GroupId, member: MemberId, draw: &mut Draw) -> GroupOptions {

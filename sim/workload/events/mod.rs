@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{EventsCommand, EventsQuery, GrantId, KeptFrom, MemberId};
+use chronon_core::model::PartitionName;
 use chronon_core::types::{GroupId, Op};
 
 use super::Asking;
@@ -34,17 +35,17 @@ pub(super) struct EventClients {
     /// group's time.
     heard_ms: SortedMap<GroupId, i64>,
     /// The revision of each topic's recurring schedule, and the end of its plan.
-    recurring: SortedMap<(GroupId, String), (Op, i64)>,
+    recurring: SortedMap<(GroupId, PartitionName), (Op, i64)>,
     /// The last known id, revision and pause state of each topic. A deleted topic has revision 0.
-    topics: SortedMap<(GroupId, String), (u32, u64, bool)>,
+    topics: SortedMap<(GroupId, PartitionName), (u32, u64, bool)>,
     /// The consumer groups known to be paused.
-    paused: SortedSet<(GroupId, String, String)>,
+    paused: SortedSet<(GroupId, PartitionName, String)>,
     /// The last reported progress of each topic's forwarding group.
-    in_hand: SortedMap<(GroupId, String), GrantId>,
+    in_hand: SortedMap<(GroupId, PartitionName), GrantId>,
     /// The due times and offsets of each topic's latest accepted events.
-    accepted: SortedMap<(GroupId, String), VecDeque<(i64, u64)>>,
+    accepted: SortedMap<(GroupId, PartitionName), VecDeque<(i64, u64)>>,
     /// The ready sequence positions of each consumer group's dead letters.
-    dead: SortedMap<(GroupId, String, String), SortedSet<u64>>,
+    dead: SortedMap<(GroupId, PartitionName, String), SortedSet<u64>>,
 }
 
 impl EventClients {
@@ -57,9 +58,9 @@ impl EventClients {
     }
 
     fn choose(&mut self, group: GroupId, asking: Asking, draw: &mut Draw) -> EventsCommand {
-        let topic = (*draw.pick(&TOPICS)).to_owned();
+        let topic = PartitionName::from(*draw.pick(&TOPICS));
         if asking.number <= 2 {
-            let topic = TOPICS[(asking.number % 2) as usize].to_owned();
+            let topic = PartitionName::from(TOPICS[(asking.number % 2) as usize]);
             return EventsCommand::Open { config: self.config(&topic), topic, id: 1 };
         }
         let member = self.member_of(asking);
@@ -109,14 +110,14 @@ impl EventClients {
     }
 
     pub(super) fn question(&self, group: GroupId, draw: &mut Draw) -> EventsQuery {
-        let topic = (*draw.pick(&TOPICS)).to_owned();
+        let topic = PartitionName::from(*draw.pick(&TOPICS));
         match draw.below(10) {
             _ if self.is_unusual(draw) => match draw.below(4) {
                 0 => EventsQuery::Past { topic, after: None },
                 1 => EventsQuery::Recurring { topic },
                 _ => EventsQuery::Watch { topic, event: self.some_event(group, draw), known: None },
             },
-            9 => EventsQuery::Unplanned,
+            9 => EventsQuery::AllUnplanned,
             7 => EventsQuery::Buffered { topic, group: (*draw.pick(&GROUPS)).to_owned() },
             5 => EventsQuery::Kept {
                 topic,
@@ -166,8 +167,8 @@ fn pulls(asking: Asking) -> bool {
     (u64::from(asking.client) / 4 + u64::from(asking.life)).is_multiple_of(3)
 }
 
-fn topic_of(member: MemberId) -> String {
-    TOPICS[(member.0 >> 33) as usize % TOPICS.len()].to_owned()
+fn topic_of(member: MemberId) -> PartitionName {
+    PartitionName::from(TOPICS[(member.0 >> 33) as usize % TOPICS.len()])
 }
 
 fn group_of(member: MemberId) -> String {

@@ -1,16 +1,17 @@
 //! Builds the commands of publishers: new, restored and changed events, and recurring schedules.
 
 use chronon_core::events::{
-    DeadLetter, Due, Ending, EventName, EventsCommand, Expires, MESSAGE_ID_BYTES_MAX, NameHash, NewEvent,
-    PastEnd, PastName, RestoredEvent, Rule,
+    DeadLetter, Due, Ending, EventName, EventStatus, EventsCommand, Expires, MESSAGE_ID_BYTES_MAX, NameHash,
+    NewEvent, PastEnd, PastName, RestoredEvent, Rule, Succession,
 };
+use chronon_core::model::PartitionName;
 use chronon_core::types::{Blob, GroupId, Timestamp};
 
 use super::{EventClients, GROUPS};
 use crate::random::Draw;
 
 impl EventClients {
-    pub(super) fn publish(&mut self, group: GroupId, topic: String, draw: &mut Draw) -> EventsCommand {
+    pub(super) fn publish(&mut self, group: GroupId, topic: PartitionName, draw: &mut Draw) -> EventsCommand {
         if draw.below(REMEMBERS_ONE_IN) == 0 {
             return self.remember(group, topic, draw);
         }
@@ -31,21 +32,26 @@ impl EventClients {
         if draw.below(RESTORES_ONE_IN) > 0 {
             return EventsCommand::Publish { topic, events };
         }
-        let events =
-            events.into_iter().map(|event| RestoredEvent { event, endings: endings(draw) }).collect();
+        let events = events
+            .into_iter()
+            .map(|event| (RestoredEvent { event, endings: endings(draw) }, Vec::new()))
+            .collect();
         EventsCommand::Restore { topic, events }
     }
 
     /// Restores message ids from a backup: some that exist, and some that may be published soon.
-    fn remember(&self, group: GroupId, topic: String, draw: &mut Draw) -> EventsCommand {
+    fn remember(&self, group: GroupId, topic: PartitionName, draw: &mut Draw) -> EventsCommand {
         let published = self.published.get(&group).copied().unwrap_or_default();
         let count = draw.between(1, 4);
-        let mut past = |_| PastName {
+        let mut past = || PastName {
             name: NameHash::of(&name(published.saturating_sub(5) + draw.below(20))),
             accepted_at: self.some_time(group, draw),
             end: *draw.pick(&[PastEnd::Settled, PastEnd::Cancelled, PastEnd::Expired]),
         };
-        EventsCommand::Remember { topic, names: (0..count).map(&mut past).collect() }
+        EventsCommand::Remember {
+            topic,
+            names: (0..count).map(|_| (past(), EventStatus::Processed)).collect(),
+        }
     }
 
     pub(super) fn new_event(&mut self, group: GroupId, draw: &mut Draw) -> NewEvent {
@@ -72,14 +78,14 @@ impl EventClients {
         }
     }
 
-    pub(super) fn change(&self, group: GroupId, topic: String, draw: &mut Draw) -> EventsCommand {
+    pub(super) fn change(&self, group: GroupId, topic: PartitionName, draw: &mut Draw) -> EventsCommand {
         let event = self.some_event(group, draw);
         match draw.below(3) {
-            0 => EventsCommand::Cancel { topic, event },
+            0 => EventsCommand::CancelHolder { topic, event },
             _ if falls(self.model.past_ppm, draw) => {
-                EventsCommand::Reschedule { topic, event, due: over(draw) }
+                EventsCommand::RescheduleHolder { topic, event, due: over(draw) }
             }
-            _ => EventsCommand::Reschedule { topic, event, due: self.later(draw) },
+            _ => EventsCommand::RescheduleHolder { topic, event, due: self.later(draw) },
         }
     }
 
@@ -115,11 +121,17 @@ impl EventClients {
     }
 
     /// Creates, extends, pauses or deletes a recurring schedule.
-    pub(super) fn recur(&mut self, group: GroupId, topic: String, draw: &mut Draw) -> EventsCommand {
+    pub(super) fn recur(&mut self, group: GroupId, topic: PartitionName, draw: &mut Draw) -> EventsCommand {
         let (schedule, known) = (RECURRING.to_owned(), self.recurring.get(&(group, topic.clone())).copied());
         let Some((revision, after_ms)) = known.filter(|_| draw.below(10) > 0) else {
             let event = self.new_event(group, draw);
-            return EventsCommand::Recur { topic, schedule, rule: Rule::Every { ms: RECURRING_MS }, event };
+            return EventsCommand::Recur {
+                topic,
+                schedule,
+                rule: Rule::Every { ms: RECURRING_MS },
+                event,
+                succession: Succession::Resumes,
+            };
         };
         match draw.below(10) {
             0 | 1 => EventsCommand::Pause { topic, schedule, pauses: draw.coin() },

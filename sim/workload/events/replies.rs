@@ -84,7 +84,9 @@ impl EventClients {
                 // Tell the forwarding members, if they still exist.
                 let is_theirs = |(of, member): &(GroupId, MemberId)| *of == group && forwards(*member);
                 let came = events.iter().zip(&results);
-                let came = came.filter(|(_, result)| !matches!(result, Some(Published::Refused(_))));
+                let came = came.filter(|(_, result)| {
+                    !matches!(result, Some(Published::KeyMoved | Published::Refused(_)))
+                });
                 let came: Vec<GrantId> = came.map(|(forwarded, _)| forwarded.grant).collect();
                 for (_, known) in self.members.iter_mut().filter(|(whose, _)| is_theirs(whose)) {
                     known.arrived.extend(came.iter().filter(|grant| known.open.contains_key(grant)));
@@ -174,8 +176,8 @@ impl EventClients {
             (EventsCommand::AlterGroup { .. }, EventsAnswer::GroupChanged { .. })
             | (EventsCommand::MakeGroup { .. }, EventsAnswer::GroupMade)
             | (EventsCommand::Seek { .. }, EventsAnswer::Sought { .. })
-            | (EventsCommand::Cancel { .. }, EventsAnswer::Cancelled { .. })
-            | (EventsCommand::Reschedule { .. }, EventsAnswer::Rescheduled { .. })
+            | (EventsCommand::CancelHolder { .. }, EventsAnswer::CancelledHolder { .. })
+            | (EventsCommand::RescheduleHolder { .. }, EventsAnswer::Rescheduled { .. })
             | (EventsCommand::Redrive { .. } | EventsCommand::Discard { .. }, EventsAnswer::Revived(_))
             | (EventsCommand::Retain { .. }, EventsAnswer::Retained { .. }) => Ok(()),
             (command, answer) => Err(format!(

@@ -11,6 +11,7 @@ use chronon_core::catalog::access::{
     Action, Allotment, Identity, JwtAlgorithm, JwtIssuer, JwtKey, Pattern, Quota, Right,
 };
 use chronon_core::events::{Mode, TopicConfig};
+use chronon_core::model::Retention;
 use chronon_core::types::{Nanos, Timestamp};
 
 use super::super::super::names::{admin_token, wall_ms};
@@ -37,13 +38,13 @@ impl Tenant {
         if self.habits.trouble == Trouble::FullOfIds {
             config.strict = true;
             // A retained event keeps its id.
-            config.kept_max = 0;
+            config.retention = Retention::Queue(0);
             config.dedup_ids_max = ID_WINDOW_S;
             config.dedup_window = Nanos::from_secs(ID_WINDOW_S);
         }
         if self.habits.trouble == Trouble::Edited {
             // Deduplication must not hide an occurrence that is planned again.
-            config.kept_max = 0;
+            config.retention = Retention::Queue(0);
             config.dedup_window = Nanos::from_secs(3);
         }
         calls.push(match self.habits.intake {

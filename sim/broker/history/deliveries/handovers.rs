@@ -2,7 +2,7 @@
 
 use chronon_broker::api::Delivered;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Command, Disposition, EventsCommand, ExtendedCommand, Settlement};
+use chronon_core::events::{Disposition, EventsCommand, Settlement};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, Op};
 
@@ -23,16 +23,14 @@ impl Handovers {
             return;
         }
         for command in commands(entry.payload()).map_while(Result::ok) {
-            match Command::decode_with_fields(command.body.as_slice()).map(|(command, _)| command) {
-                Ok(Command::Base(EventsCommand::Claim { .. })) => {
+            match EventsCommand::decode(command.body.as_slice()) {
+                Ok(EventsCommand::Claim { .. }) => {
                     self.claims.insert((init.group, entry.op()), now);
                 }
-                Ok(Command::Base(EventsCommand::Settle { settlements, .. })) => {
+                Ok(EventsCommand::Settle { settlements, .. }) => {
                     settlements.iter().for_each(|settlement| self.settled(init.group, settlement));
                 }
-                Ok(Command::Extended(ExtendedCommand::Settle { settlements, .. })) => {
-                    settlements.iter().for_each(|(settlement, _)| self.settled(init.group, settlement));
-                }
+
                 _ => {}
             }
         }

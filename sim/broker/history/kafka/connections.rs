@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use chronon_broker::api::{LogError, Refused, Request};
 use chronon_core::coordinator::CoordinatorError;
-use chronon_core::events::{AppendError, ProducerSequence};
-use chronon_core::model::Rejection;
+use chronon_core::events::{AppendError, ProducerSequence, Refusal};
 
 use super::super::findings::Findings;
 
@@ -184,7 +183,7 @@ pub(crate) fn is_passing(error: &LogError) -> bool {
 }
 
 pub(crate) fn id_in_transaction() -> LogError {
-    LogError::Append(AppendError::Refused(Rejection::IdInTransaction.into()))
+    LogError::Append(AppendError::Refused(Refusal::IdInTransaction))
 }
 const QUOTA_WAIT: Duration = Duration::from_secs(10);
 

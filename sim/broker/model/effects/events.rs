@@ -3,8 +3,7 @@
 use chronon_broker::api::{BackupRecord, IfKnown, Request};
 use chronon_core::catalog::TOPIC_SCHEME;
 use chronon_core::events::{
-    Due, EventName, EventState, EventsCommand, EventsQuery, EventsView, Expires, Forwarded, NewEvent,
-    Published, Source,
+    Due, EventName, EventState, EventsQuery, EventsView, Expires, Forwarded, NewEvent, Published, Source,
 };
 use chronon_core::types::Nanos;
 
@@ -28,22 +27,6 @@ impl Effects<'_> {
         }
         self.check_no_other_owner(place, event, *offset);
         self.check_route(place, event);
-    }
-
-    /// Checks a publish without the id of its topic, which a later topic of the same name would accept too.
-    pub(super) fn check_untagged(&mut self, command: &EventsCommand) {
-        let EventsCommand::Publish { topic, events } = command else { return };
-        let Some(place) = self.place(topic).filter(|_| self.window.logs.is_formatted(self.group)) else {
-            return;
-        };
-        for event in events {
-            self.findings.check("KeyPlacement", !self.intents.has_event(&place.topic, event), || {
-                format!(
-                    "expected a broker to name the id of topic {}, but it sent {event:?} without",
-                    place.topic
-                )
-            });
-        }
     }
 
     pub(super) fn replaced(&mut self, place: &Place, event: &NewEvent, rearms: bool, result: &Published) {
@@ -76,7 +59,7 @@ impl Effects<'_> {
         if event.name.message_id.contains('@') && self.intents.any(is_restored) {
             self.note_occurrence(place, event, result);
         }
-        if matches!(result, Published::Refused(_)) && self.intents.any(is_restored) {
+        if matches!(result, Published::KeyMoved | Published::Refused(_)) && self.intents.any(is_restored) {
             self.check_made_room(place, event);
         }
         // An occurrence passes the fence of a split in this command.
@@ -101,7 +84,7 @@ impl Effects<'_> {
         self.require(is_caused, || format!("{source:?} has forwarded to topic {}", place.topic));
 
         for (Forwarded { grant, event }, result) in events.iter().zip(results) {
-            if !matches!(result, Some(Published::Refused(_))) {
+            if !matches!(result, Some(Published::KeyMoved | Published::Refused(_))) {
                 self.ledger.forwarded.insert((origin.id, source.group.clone(), grant.seq));
             }
             let Some(result) = result else { continue };

@@ -5,9 +5,9 @@ use chronon_broker::api::{
 };
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::events::{
-    CancelledEvent, CancelledStage, Delivery, EventPlace, Holding, JobAnswer, JobCommand, JobQuery, JobView,
-    MemberId, Moved, MovedPortion, NewEvent, Notice, NoticeSubject, Scope, Settled, Settlement, Share,
-    WrittenNotice,
+    CancelledEvent, CancelledStage, Delivery, EventPlace, EventsAnswer, EventsCommand, EventsQuery,
+    EventsView, Holding, MemberId, Moved, MovedPortion, NewEvent, Notice, NoticeSubject, Scope, Settled,
+    Settlement, Share, WrittenNotice,
 };
 use chronon_core::types::{Blob, Nanos};
 use serde_json::{Value, json};
@@ -20,22 +20,22 @@ use super::super::window::Window;
 use super::Effects;
 
 impl Effects<'_> {
-    pub(super) fn job_command(&mut self, place: &Place, command: &JobCommand, answer: &JobAnswer) {
+    pub(super) fn job_command(&mut self, place: &Place, command: &EventsCommand, answer: &EventsAnswer) {
         let is_caused = match (command, answer) {
-            (JobCommand::CancelNamed(event), JobAnswer::Cancelled(events)) => {
+            (EventsCommand::CancelUnfinished { event, .. }, EventsAnswer::CancelledUnfinished(events)) => {
                 self.note_cancelled(place, events);
                 self.intents.any(|request| {
                     matches!(request, Request::CancelUnfinished(call) if call.topic == place.topic && call.event == *event)
                 })
             }
-            (JobCommand::CancelAt(places), JobAnswer::Cancelled(events)) => {
+            (EventsCommand::CancelAt { places, .. }, EventsAnswer::CancelledUnfinished(events)) => {
                 self.note_cancelled(place, events);
                 places.iter().all(|at| self.is_chosen_to_cancel(place, *at))
             }
-            (JobCommand::Limit { group, limits, share, is_copy }, _) => {
+            (EventsCommand::Limit { group, limits, share, is_copy, .. }, _) => {
                 self.limited(place, (group, limits), *share, *is_copy)
             }
-            (JobCommand::Move { group, change }, JobAnswer::Moved(moved)) => {
+            (EventsCommand::MovePortions { group, change, .. }, EventsAnswer::Moved(moved)) => {
                 if let Moved::Done(results) = moved {
                     for (amount, result) in change.amounts.iter().zip(results) {
                         self.check_portion(place, group, (change.round, amount.scope), result);
@@ -43,21 +43,21 @@ impl Effects<'_> {
                 }
                 true
             }
-            (JobCommand::Declare { group, tasks }, _) => self.intents.any(|request| {
+            (EventsCommand::DeclareTasks { group, tasks, .. }, _) => self.intents.any(|request| {
                 matches!(request, Request::DeclareTasks(call) if call.topic == place.topic && call.group == *group && call.tasks == *tasks)
             }),
-            (JobCommand::NoticePause { group, .. }, _) => group.starts_with(ENDPOINT_GROUP_PREFIX),
-            (JobCommand::Noticed(numbers), _) => {
+            (EventsCommand::NoticePause { group, .. }, _) => group.starts_with(ENDPOINT_GROUP_PREFIX),
+            (EventsCommand::Noticed { numbers, .. }, _) => {
                 numbers.iter().for_each(|number| self.check_noticed(place, *number));
                 true
             }
-            (JobCommand::Reserve { group, member, .. }, JobAnswer::Reserved(deliveries)) => {
+            (EventsCommand::Reserve { group, member, .. }, EventsAnswer::Reserved(deliveries)) => {
                 deliveries.iter().all(|delivery| self.reserved(place, (group, *member), delivery))
             }
-            (JobCommand::RestoreResults(rows), _) => {
+            (EventsCommand::RestoreResults { rows, .. }, _) => {
                 rows.iter().all(|(_, group, result)| self.is_restored_result(place, group, result))
             }
-            (JobCommand::RestoreNotices(notices), _) => {
+            (EventsCommand::RestoreNotices { notices, .. }, _) => {
                 self.ledger.restored_notices.extend(notices.iter().map(|notice| notice.message_id.clone()));
                 notices.iter().all(|notice| self.is_in_a_restore(place, notice))
             }
@@ -242,9 +242,9 @@ impl Effects<'_> {
         let holding = |other: Place| {
             let topic = other.name.clone();
             let query =
-                JobQuery::Holdings { topic, group: group.to_owned(), scopes: vec![scope], loans_from: 0 };
-            match Window::present(logs).job_views(&other, query).pop()?? {
-                JobView::Holdings(holdings) => Some((holdings.round, holdings.scopes[0])),
+                EventsQuery::Holdings { topic, group: group.to_owned(), scopes: vec![scope], loans_from: 0 };
+            match Window::present(logs).views(&other, &query).pop()? {
+                EventsView::Holdings(holdings) => Some((holdings.round, holdings.scopes[0])),
                 _ => None,
             }
         };

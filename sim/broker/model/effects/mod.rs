@@ -8,12 +8,9 @@ mod occurrences;
 mod schedules;
 mod transactions;
 
-use chronon_broker::api::{Request, topic_of};
-use chronon_core::codec;
-use chronon_core::events::{
-    AttemptReport, Command, EventName, EventsAnswer, EventsCommand, ExtendedAnswer, ExtendedCommand,
-    FamilyAnswer, FieldTable, JobOptions, LogAnswer, LogCommand, PublishedEvents,
-};
+use chronon_broker::api::Request;
+use chronon_core::events::{AttemptReport, EventName, EventsAnswer, EventsCommand, FieldTable, JobOptions};
+use chronon_core::model::PartitionName;
 use chronon_core::types::{Blob, GroupId};
 
 use super::super::history::Findings;
@@ -22,7 +19,7 @@ use super::intents::Intents;
 use super::ledger::{Act, Ledger};
 use super::logs::{Executed, Place};
 use super::window::Window;
-use crate::oracle::decode::events::{JobFields, is_tagged, open};
+use crate::oracle::decode::events::{JobFields, is_about_jobs, is_about_logs, partition_of};
 use crate::time::{MILLISECOND, WorldTime};
 pub(super) use groups::is_chosen;
 pub(super) use jobs::{is_marked, notice_key, saved_acks};
@@ -46,45 +43,30 @@ pub(super) struct Effects<'a> {
 impl Effects<'_> {
     pub(super) fn check(&mut self, executed: &Executed) {
         // The registration of a session is no command of the application.
-        let Ok((mut command, fields)) = Command::decode_with_fields(executed.body.as_slice()) else { return };
-        let job_fields = JobFields::of(executed.body.as_slice());
-        let keys: Vec<(EventName, Blob)> = match PublishedEvents::of(&executed.body.0) {
-            Some(events) => {
-                (0..).map_while(|item| events.event(item)).map(|event| (event.name, event.payload)).collect()
-            }
-            None => command
-                .owned_events()
-                .into_iter()
-                .map(|event| (event.name.clone(), event.payload.clone()))
-                .collect(),
+        let Ok((mut command, fields)) = EventsCommand::decode_with_fields(executed.body.as_slice()) else {
+            return;
         };
+        let job_fields = JobFields::of(executed.body.as_slice());
+        let keys = command.events_mut().into_iter().map(|event| (event.name.clone(), event.payload.clone()));
         let jobs = (0..).zip(keys).filter_map(|(item, key)| Some((key, job_fields.get(item)?.clone())));
         self.jobs = jobs.collect();
-        let answer = executed.answer.as_slice();
-        match command {
-            Command::Publish(_) => {
-                let (folded, _) = open(executed.body.as_slice());
-                let command = codec::decode(&folded).expect("the command is a publish");
-                if !is_tagged(executed.body.as_slice()) {
-                    self.check_untagged(&command);
-                }
-                self.base(command, decoded(answer), &fields);
-            }
-            Command::Base(command) => self.base(command, decoded(answer), &fields),
-            Command::Extended(command) => {
-                self.extended(command, decoded(answer), &fields, &job_fields.reports)
-            }
-            Command::Log(command) => self.log(&command, &decoded(answer)),
-            _ => unreachable!("the model knows every family of commands"),
+        let answer = EventsAnswer::from_body(executed.answer.as_slice()).expect("the partition has answered");
+        if is_about_logs(&command) {
+            self.log(&command, &answer);
+        } else if is_about_jobs(&command) {
+            let Some(place) = self.place(&partition_of(&mut command)) else { return };
+            self.job_command(&place, &command, &answer);
+        } else {
+            self.command(command, answer, &fields, &job_fields.reports);
         }
     }
 
-    fn base(&mut self, command: EventsCommand, answer: EventsAnswer, fields: &FieldTable) {
+    fn elementary(&mut self, mut command: EventsCommand, answer: EventsAnswer, fields: &FieldTable) {
         use EventsCommand as C;
         if let C::Open { topic, id, .. } = &command {
             self.ledger.opened.insert((self.group, topic.clone()), *id);
         }
-        let Some(place) = self.place(partition_name(&command)) else { return };
+        let Some(place) = self.place(&partition_of(&mut command)) else { return };
         self.check_start(&place, &command);
         self.note_withdrawn(&place, &answer);
         match (&command, &answer) {
@@ -96,7 +78,7 @@ impl Effects<'_> {
                 events
                     .iter()
                     .zip(results)
-                    .for_each(|(row, result)| self.restored(&place, &row.event, result));
+                    .for_each(|((row, _), result)| self.restored(&place, &row.event, result));
                 return;
             }
             (C::Forward { source, events, .. }, EventsAnswer::Forwarded(results)) => {
@@ -149,8 +131,8 @@ impl Effects<'_> {
                 let Request::RunRetention(call) = request else { return false };
                 (call.partition_id, call.age, call.bytes, call.below) == (place.id, *age, *bytes, *below)
             }),
-            C::Cancel { event, .. } => self.is_cancel_asked(place, event),
-            C::Reschedule { event, due, .. } => self.is_reschedule_asked(place, event, *due),
+            C::CancelHolder { event, .. } => self.is_cancel_asked(place, event),
+            C::RescheduleHolder { event, due, .. } => self.is_reschedule_asked(place, event, *due),
             C::Forget { schedule, .. } if self.is_idle_schedule(place, schedule) => true,
             C::Pause { .. } | C::Forget { .. } => self.is_stop_asked(place, command),
             C::PauseGroup { .. }
@@ -165,67 +147,35 @@ impl Effects<'_> {
             }
             // Brokers create a group wherever it lacks, let members leave, and compact archives by themselves.
             C::MakeGroup { .. } | C::Detach { .. } | C::Carry { .. } => true,
-            C::Publish { .. }
-            | C::Restore { .. }
-            | C::Forward { .. }
-            | C::Occur { .. }
-            | C::Recur { .. }
-            | C::Settle { .. }
-            | C::Attach { .. }
-            | C::Claim { .. } => unreachable!("the answer to {command:?} is of its own kind"),
+            _ => unreachable!("{command:?} is elementary, and has an answer of its own kind"),
         }
     }
 
-    /// Checks an extended command like the base commands that it combines.
-    fn extended(
+    /// Checks a command like the elementary commands that it combines.
+    fn command(
         &mut self,
-        command: ExtendedCommand,
-        answer: ExtendedAnswer,
+        command: EventsCommand,
+        answer: EventsAnswer,
         fields: &FieldTable,
         reports: &[AttemptReport],
     ) {
         match (command, answer) {
-            (
-                ExtendedCommand::Replace { topic, event, rearms },
-                ExtendedAnswer::Replaced { published, .. },
-            ) => {
+            (EventsCommand::Replace { topic, event, rearms }, EventsAnswer::Replaced { published, .. }) => {
                 let Some(place) = self.place(&topic) else { return };
                 self.replaced(&place, &event, rearms, &published);
             }
-            (ExtendedCommand::Cancel { topic, event }, ExtendedAnswer::Cancelled(offsets)) => {
+            (EventsCommand::Cancel { topic, event }, EventsAnswer::Cancelled(offsets)) => {
                 for offset in offsets {
-                    let command = EventsCommand::Cancel { topic: topic.clone(), event: event.clone() };
-                    self.base(command, EventsAnswer::Cancelled { offset }, fields);
+                    let command = EventsCommand::CancelHolder { topic: topic.clone(), event: event.clone() };
+                    self.elementary(command, EventsAnswer::CancelledHolder { offset }, fields);
                 }
             }
-            (
-                ExtendedCommand::Reschedule { topic, event, offset, due, ttl_ms },
-                ExtendedAnswer::Base(answer),
-            ) => {
+            (EventsCommand::Reschedule { topic, event, offset, due, ttl_ms }, answer) => {
                 let Some(place) = self.place(&topic) else { return };
                 self.check_time_to_live(&place, offset, ttl_ms);
-                self.base(EventsCommand::Reschedule { topic, event, due }, answer, fields);
+                self.elementary(EventsCommand::RescheduleHolder { topic, event, due }, answer, fields);
             }
-            (
-                ExtendedCommand::Settle { topic, group, member, settlements, after, .. },
-                ExtendedAnswer::Base(answer),
-            ) => {
-                let settlements: Vec<_> = settlements.into_iter().map(|(settlement, _)| settlement).collect();
-                if let Some(place) = self.place(&topic)
-                    && let EventsAnswer::Settled { results, .. } = &answer
-                {
-                    self.reported(&place, (&settlements, results), reports);
-                }
-                self.base(EventsCommand::Settle { topic, group, member, settlements, after }, answer, fields);
-            }
-            (ExtendedCommand::Restore { topic, events }, ExtendedAnswer::Base(answer)) => {
-                let events = events.into_iter().map(|(event, _)| event).collect();
-                self.base(EventsCommand::Restore { topic, events }, answer, fields);
-            }
-            (ExtendedCommand::Recur { topic, schedule, rule, event, .. }, ExtendedAnswer::Base(answer)) => {
-                self.base(EventsCommand::Recur { topic, schedule, rule, event }, answer, fields);
-            }
-            (ExtendedCommand::Declare(declaration), ExtendedAnswer::Base(answer)) => {
+            (EventsCommand::Declare(declaration), answer) => {
                 let Some(place) = self.place(&declaration.topic) else { return };
                 self.note_withdrawn(&place, &answer);
                 let has_role = fields.get(0).is_some_and(|fields| fields.schedule_role.is_some());
@@ -243,42 +193,54 @@ impl Effects<'_> {
                     declaration.transfer,
                 );
             }
-            (ExtendedCommand::Job { topic, command }, ExtendedAnswer::Job(answer)) => {
-                let Some(place) = self.place(&topic) else { return };
-                self.job_command(&place, &command, &answer);
-            }
-            (ExtendedCommand::Fence { topic, half, .. }, _) => {
+
+            (EventsCommand::Fence { topic, half, .. }, _) => {
                 let Some(place) = self.place(&topic) else { return };
                 let versions = self.window.logs.all_versions(&place.topic);
                 let mut splits = versions.iter().flat_map(|entry| &entry.layout.pending);
                 let is_caused = splits.any(|split| split.half == half && split.parent == place.position());
                 self.require(is_caused, || format!("partition {} has given up the keys {half:?}", place.id));
             }
-            _ => {}
+            (
+                EventsCommand::Inherit { .. } | EventsCommand::NoteStale { .. } | EventsCommand::History(_),
+                _,
+            ) => {}
+            (command, answer) => {
+                if let EventsCommand::Settle { topic, settlements, .. } = &command
+                    && let EventsAnswer::Settled { results, .. } = &answer
+                    && let Some(place) = self.place(topic)
+                {
+                    self.reported(&place, (settlements, results), reports);
+                }
+                self.elementary(command, answer, fields);
+            }
         }
     }
 
-    fn log(&mut self, command: &LogCommand, answer: &LogAnswer) {
+    fn log(&mut self, command: &EventsCommand, answer: &EventsAnswer) {
         match (command, answer) {
-            (LogCommand::Append { log, transaction, batches }, LogAnswer::Appended(results)) => {
+            (
+                EventsCommand::Append { log, transaction, batches, .. },
+                EventsAnswer::Appended { results, .. },
+            ) => {
                 let Some(place) = self.place(&log.topic) else { return };
                 for (batch, result) in batches.iter().zip(results) {
                     self.appended(&place, *transaction, batch, result);
                 }
             }
-            (LogCommand::Stage { transaction, parts }, LogAnswer::Staged(results)) => {
+            (EventsCommand::Stage { transaction, parts }, EventsAnswer::Staged(results)) => {
                 self.staged(*transaction, parts, results);
             }
-            (LogCommand::Resolve { decisions, .. }, _) => {
+            (EventsCommand::Resolve { decisions, .. }, _) => {
                 decisions.iter().for_each(|(number, commits)| self.resolved(*number, *commits));
             }
-            (LogCommand::Restore { log, events, .. }, LogAnswer::Restored(results)) => {
+            (EventsCommand::RestoreLog { log, events, .. }, EventsAnswer::Published(results)) => {
                 let Some(place) = self.place(&log.topic) else { return };
                 for (row, result) in events.iter().zip(results) {
                     self.restored(&place, &row.restored.event, result);
                 }
             }
-            (LogCommand::Truncate { log, below }, _) => {
+            (EventsCommand::Truncate { log, below }, _) => {
                 let Some(place) = self.place(&log.topic) else { return };
                 let partition = (place.topic.clone(), place.position());
                 let is_caused = self.intents.any(|request| {
@@ -286,7 +248,7 @@ impl Effects<'_> {
                 });
                 self.require(is_caused, || format!("partition {} has executed {command:?}", place.id));
             }
-            (LogCommand::Compact { log, superseded, .. }, _) => {
+            (EventsCommand::Compact { log, superseded, .. }, _) => {
                 let Some(place) = self.place(&log.topic) else { return };
                 let is_caused = self.may_compact(&place, superseded);
                 self.require(is_caused, || format!("partition {} has executed {command:?}", place.id));
@@ -309,11 +271,11 @@ impl Effects<'_> {
     }
 
     /// Returns the partition that this group knows by `name`, if it belongs to the generator.
-    fn place(&self, name: &str) -> Option<Place> {
-        if !is_generated(topic_of(name)) {
+    fn place(&self, name: &PartitionName) -> Option<Place> {
+        if !is_generated(&name.topic) {
             return None;
         }
-        let number = self.ledger.opened.get(&(self.group, name.to_owned()))?;
+        let number = self.ledger.opened.get(&(self.group, name.clone()))?;
         self.window.logs.place_in(self.group, name, *number)
     }
 
@@ -322,40 +284,5 @@ impl Effects<'_> {
         self.findings.check("EffectCaused", is_caused, || {
             format!("expected a cause for each change, but {}, and nothing asked for that", effect())
         });
-    }
-}
-
-fn decoded<A: FamilyAnswer>(answer: &[u8]) -> A {
-    A::from_body(answer).expect("an answer is of its command's family")
-}
-
-fn partition_name(command: &EventsCommand) -> &str {
-    use EventsCommand as C;
-    match command {
-        C::Open { topic, .. }
-        | C::Publish { topic, .. }
-        | C::Cancel { topic, .. }
-        | C::Reschedule { topic, .. }
-        | C::Recur { topic, .. }
-        | C::Occur { topic, .. }
-        | C::Pause { topic, .. }
-        | C::Forget { topic, .. }
-        | C::MakeGroup { topic, .. }
-        | C::Attach { topic, .. }
-        | C::Claim { topic, .. }
-        | C::Settle { topic, .. }
-        | C::Detach { topic, .. }
-        | C::Redrive { topic, .. }
-        | C::Retain { topic, .. }
-        | C::Discard { topic, .. }
-        | C::PauseGroup { topic, .. }
-        | C::Seek { topic, .. }
-        | C::AlterGroup { topic, .. }
-        | C::DeleteGroup { topic, .. }
-        | C::Close { topic, .. }
-        | C::Restore { topic, .. }
-        | C::Forward { topic, .. }
-        | C::Remember { topic, .. }
-        | C::Carry { topic, .. } => topic,
     }
 }

@@ -50,7 +50,7 @@ impl Effects<'_> {
         results: &[(Vec<Published>, Vec<Settled>)],
     ) {
         let is_refused = results.iter().any(|(events, acks)| {
-            events.iter().any(|result| matches!(result, Published::Refused(_)))
+            events.iter().any(|result| matches!(result, Published::KeyMoved | Published::Refused(_)))
                 || acks.iter().any(|result| *result != Settled::Done)
         });
         // Without a transaction, one refusal voids the whole command.
@@ -142,7 +142,7 @@ impl Effects<'_> {
             Author::Call(_) => carriers.iter().filter_map(|call| self.intents.request(*call)).any(|request| {
                 events_of(request).into_iter().all(|(_, event)| {
                     let mut verdicts = self.ledger.verdicts.get(event.payload.as_slice()).into_iter().flatten();
-                    verdicts.any(|(_, result)| !matches!(result, Published::Refused(_)))
+                    verdicts.any(|(_, result)| !matches!(result, Published::KeyMoved | Published::Refused(_)))
                 })
             }),
         }

@@ -7,7 +7,7 @@ use chronon_broker::format::backup::{decode, encode, outline};
 use chronon_core::catalog::access::{Identity, SavedAccess, Token};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
-use chronon_core::events::{Expires, FateQuery, FateView, JobQuery, JobView, NoticeSubject};
+use chronon_core::events::{EventsQuery, EventsView, Expires, NoticeSubject};
 use chronon_core::kernel::Schema;
 use chronon_core::model::Feature;
 
@@ -80,13 +80,13 @@ impl Judge<'_> {
         for record in self.call.backup_records() {
             let BackupRecord::Event(saved) = record else { continue };
             let Some(place) = window.steady_place(saved.partition_id) else { continue };
-            let is_newest = |view: &FateView| matches!(view, FateView::Schema(number) if Schema(*number).has(Feature::SafeDefaults));
-            if saved.results.is_empty() && !window.fates(&place, &FateQuery::Schema).iter().all(is_newest) {
+            let is_newest = |view: &EventsView| matches!(view, EventsView::Schema(number) if Schema(*number).has(Feature::SafeDefaults));
+            if saved.results.is_empty() && !window.views(&place, &EventsQuery::Schema).iter().all(is_newest) {
                 continue;
             }
-            let query = JobQuery::Outcome { topic: place.name.clone(), offset: saved.offset };
-            let is_true = window.job_views(&place, query).into_iter().any(|view| match view {
-                Some(JobView::Outcome(outcome)) => outcome.results == saved.results,
+            let query = EventsQuery::Outcome { topic: place.name.clone(), offset: saved.offset };
+            let is_true = window.views(&place, &query).into_iter().any(|view| match view {
+                EventsView::Outcome(outcome) => outcome.results == saved.results,
                 _ => saved.results.is_empty(),
             });
             self.findings.check("OutcomeKept", is_true, || {
@@ -132,16 +132,16 @@ impl Judge<'_> {
 
     /// Returns the keys of a partition's notices in each of its states during the call.
     fn waiting_notices(&self, place: &Place) -> Vec<Vec<(i32, u64)>> {
-        let query = JobQuery::NoticesFrom { topic: place.name.clone(), number: 0 };
+        let query = EventsQuery::NoticesFrom { topic: place.name.clone(), number: 0 };
         let keys_in = |view| {
-            let Some(JobView::Notices(Some(page))) = view else { return Vec::new() };
+            let EventsView::Notices(Some(page)) = view else { return Vec::new() };
             let keys = page.rows.iter().filter_map(|(number, notice, _)| match &notice.subject {
                 NoticeSubject::Restored(written) => notice_key(&written.message_id),
                 _ => Some((place.id, *number)),
             });
             keys.collect()
         };
-        self.window.job_views(place, query).into_iter().map(keys_in).collect()
+        self.window.views(place, &query).into_iter().map(keys_in).collect()
     }
 
     /// Checks that a backup has the acknowledgements of its transactions, and leaves none out without a cause.
@@ -183,16 +183,16 @@ impl Judge<'_> {
             places.extend(window.logs.places(entry).into_iter().map(|place| (place.id, place)));
         }
         for place in SortedMap::from_iter(places).values() {
-            let query = JobQuery::StagedAcks { transaction: view.number, after: None };
+            let query = EventsQuery::StagedAcks { transaction: view.number, after: None };
             let own = |view| {
-                let rows = if let Some(JobView::StagedAcks(rows)) = view { rows } else { Vec::new() };
+                let rows = if let EventsView::StagedAcks(rows) = view { rows } else { Vec::new() };
                 let rows = rows
                     .into_iter()
                     .filter(|row| row.log.topic == place.name && row.log.id == number_of(place.id));
                 rows.map(|row| SavedAck { group: row.group, partition_id: place.id, offset: row.offset })
                     .collect()
             };
-            let versions: Vec<Vec<SavedAck>> = window.job_views(place, query).into_iter().map(own).collect();
+            let versions: Vec<Vec<SavedAck>> = window.views(place, &query).into_iter().map(own).collect();
             if window.steady_place(place.id).is_some() {
                 lasting.extend(
                     versions[0].iter().filter(|ack| versions.iter().all(|acks| acks.contains(ack))).cloned(),

@@ -89,7 +89,7 @@ impl Judge<'_> {
 
     pub(super) fn cancel_events(&mut self, call: &CancelEvents, offset: u64) {
         self.none_stays_scheduled(&call.topic, &call.event);
-        self.logged_answer(&call.topic, &EventsAnswer::Cancelled { offset });
+        self.logged_answer(&call.topic, &EventsAnswer::CancelledHolder { offset });
     }
 
     pub(super) fn reschedule_events(&mut self, call: &RescheduleEvents, moved: Rescheduled) {
@@ -99,7 +99,7 @@ impl Judge<'_> {
         );
         for (place, report) in self.window.lasting_events(&call.topic, &call.event, is_scheduled) {
             let is_moved = self.acts(&place).any(|act| {
-                matches!(act.command, EventsCommand::Reschedule { due, .. } if due == call.due)
+                matches!(act.command, EventsCommand::RescheduleHolder { due, .. } if due == call.due)
                     && matches!(act.answer, EventsAnswer::Rescheduled { offset, .. } if offset == report.view.offset)
             });
             self.expect(is_moved, || {
@@ -215,7 +215,8 @@ impl Judge<'_> {
             let may_be_left_out = saved.expires_ms.is_some() || !saved.planned_by.is_empty();
             let mut verdicts = self.ledger.verdicts.get(saved.event.payload.as_slice()).into_iter().flatten();
             let is_restored = verdicts.any(|(id, verdict)| {
-                number_of(*id) > number_of(saved.partition_id) && !matches!(verdict, Published::Refused(_))
+                number_of(*id) > number_of(saved.partition_id)
+                    && !matches!(verdict, Published::KeyMoved | Published::Refused(_))
             });
             self.expect(is_restored || may_be_left_out, || format!("the restore of {saved:?}"));
             if is_restored {

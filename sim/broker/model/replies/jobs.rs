@@ -6,7 +6,7 @@ use chronon_broker::api::{
     Settle, Settlements,
 };
 use chronon_core::events::{
-    CancelledStage, Disposition, EventName, EventOutcome, EventStatus, JobQuery, JobView, Settled,
+    CancelledStage, Disposition, EventName, EventOutcome, EventStatus, EventsQuery, EventsView, Settled,
 };
 
 use super::super::effects::{instant_ms, period_of};
@@ -57,9 +57,9 @@ impl Judge<'_> {
     pub(super) fn describe_group_jobs(&mut self, call: &DescribeGroupJobs, jobs: &GroupJobs) {
         let mut versions = Vec::new();
         for place in self.window.places(&call.topic) {
-            let query = JobQuery::Group { topic: place.name.clone(), group: call.group.clone() };
-            for view in self.window.job_views(&place, query) {
-                if let Some(JobView::Group(version)) = view {
+            let query = EventsQuery::GroupJobs { topic: place.name.clone(), group: call.group.clone() };
+            for view in self.window.views(&place, &query) {
+                if let EventsView::GroupJobs(version) = view {
                     versions.push(version);
                 }
             }
@@ -98,10 +98,10 @@ impl Judge<'_> {
         });
 
         let Some(place) = self.window.steady_place(outcome.fate.partition.id) else { return };
-        let query = JobQuery::Outcome { topic: place.name.clone(), offset: report.view.offset };
-        let is_true = self.window.job_views(&place, query).into_iter().any(|view| {
+        let query = EventsQuery::Outcome { topic: place.name.clone(), offset: report.view.offset };
+        let is_true = self.window.views(&place, &query).into_iter().any(|view| {
             let mut details =
-                if let Some(JobView::Outcome(details)) = view { details } else { EventOutcome::default() };
+                if let EventsView::Outcome(details) = view { details } else { EventOutcome::default() };
             details.results.retain(|(group, _)| call.group.is_empty() || *group == call.group);
             details == outcome.details
         });

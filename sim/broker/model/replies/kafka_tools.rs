@@ -6,7 +6,7 @@ use chronon_broker::api::{
 };
 use chronon_broker::records::Records;
 use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, KafkaSettings, KafkaTransaction};
-use chronon_core::events::{FateQuery, FateView, LogId, ProducerView};
+use chronon_core::events::{EventsQuery, EventsView, LogId, ProducerView};
 
 use super::super::logs::number_of;
 use super::super::rights::Viewer;
@@ -106,8 +106,8 @@ impl Judge<'_> {
 
     pub(super) fn describe_producers(&mut self, call: &DescribeProducers, producers: &[ProducerView]) {
         let Some(place) = self.place_at(&call.partition) else { return };
-        let query = FateQuery::Producers(LogId { topic: place.name.clone(), id: number_of(place.id) });
-        let is_true = self.window.fates(&place, &query).contains(&FateView::Producers(producers.to_vec()));
+        let query = EventsQuery::Producers(LogId { topic: place.name.clone(), id: number_of(place.id) });
+        let is_true = self.window.views(&place, &query).contains(&EventsView::Producers(producers.to_vec()));
         self.expect(is_true, || format!("the producers of partition {}, not {producers:?}", place.id));
     }
 

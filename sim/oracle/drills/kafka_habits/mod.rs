@@ -10,6 +10,7 @@ use chronon_broker::api::{
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
 use chronon_core::coordinator::{CommittedOffset, MemberRef, TopicPartition};
 use chronon_core::events::{AppendError, ProducerSequence, Start, TopicConfig};
+use chronon_core::model::Retention;
 use chronon_core::types::Nanos;
 
 use self::records::{
@@ -102,7 +103,7 @@ fn create_by_settings(site: &mut Site) -> Result<(), String> {
 
 /// A native consumer group passes all events of a topic that retains none, just after two Kafka groups have committed.
 fn fill_a_queue(site: &mut Site) -> Result<(), String> {
-    let config = TopicConfig { kept_max: 0, ..TopicConfig::default() };
+    let config = TopicConfig { retention: Retention::Queue(0), ..TopicConfig::default() };
     site.call(&CreateTopic { config, ..creation(QUEUE, 1) })?;
     site.call(&CreateGroup { topic: QUEUE.to_owned(), group: GROUP.to_owned(), options: group_options() })?;
     for index in 0..EVENTS {

@@ -6,11 +6,8 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{
-    EventName, EventStatus, Events, EventsQuery, EventsState, EventsView, FateQuery, FateView, KeptFrom,
-};
-use chronon_core::kernel::{ChrApplication, QueryContext};
-use chronon_core::types::Op;
+use chronon_core::events::{EventName, EventStatus, EventsQuery, EventsState, EventsView, KeptFrom};
+use chronon_core::model::PartitionName;
 
 #[derive(Clone, Debug, Default)]
 pub(in crate::oracle::event_fates) struct Singletons {
@@ -22,7 +19,7 @@ pub(in crate::oracle::event_fates) struct Singletons {
     /// The verdicts of the current entry.
     pub overlaps: Vec<Overlap>,
     /// The topic's name, and the states around the current entry.
-    pub states: Option<(String, Arc<States>)>,
+    pub states: Option<(PartitionName, Arc<States>)>,
 }
 
 /// The verdict on an event that fell due after another with its key.
@@ -73,7 +70,13 @@ impl Singletons {
 }
 
 impl States {
-    fn have_skipped(&self, topic: &str, (name, offset): (&EventName, u64), seq: u64, last_seq: u64) -> bool {
+    fn have_skipped(
+        &self,
+        topic: &PartitionName,
+        (name, offset): (&EventName, u64),
+        seq: u64,
+        last_seq: u64,
+    ) -> bool {
         let was_unfinished = || {
             Some(last_seq) >= next_seq(&self.before, topic)
                 || event_at(&self.before, topic, last_seq).is_some_and(|(_, status)| !status.is_final())
@@ -87,8 +90,8 @@ impl States {
             return true;
         }
         // The entry has removed the event at that position again.
-        let FateView::Named(named) =
-            self.after.fates(&FateQuery::Named { topic: topic.to_owned(), event: name.clone() })
+        let EventsView::Named(named) =
+            self.after.view(&EventsQuery::Named { topic: topic.clone(), event: name.clone() })
         else {
             return false;
         };
@@ -98,17 +101,17 @@ impl States {
 }
 
 /// Returns the offset and the status of a retained event.
-fn event_at(state: &EventsState, topic: &str, seq: u64) -> Option<(u64, EventStatus)> {
-    let query = EventsQuery::Kept { topic: topic.to_owned(), group: String::new(), from: KeptFrom::Seq(seq) };
-    let FateView::Rows(EventsView::Kept { rows, .. }, statuses) = state.fates(&FateQuery::Rows(query)) else {
+fn event_at(state: &EventsState, topic: &PartitionName, seq: u64) -> Option<(u64, EventStatus)> {
+    let query = EventsQuery::Kept { topic: topic.clone(), group: String::new(), from: KeptFrom::Seq(seq) };
+    let EventsView::Kept { rows, statuses, .. } = state.view(&query) else {
         return None;
     };
     rows.first().filter(|row| row.seq == seq).map(|row| (row.offset, statuses[0].event))
 }
 
-fn next_seq(state: &EventsState, topic: &str) -> Option<u64> {
-    let query = EventsQuery::Partition { topic: topic.to_owned() };
-    match Events.query(state, query, &mut QueryContext { op: Op::GENESIS }) {
+fn next_seq(state: &EventsState, topic: &PartitionName) -> Option<u64> {
+    let query = EventsQuery::Partition { topic: topic.clone() };
+    match state.view(&query) {
         EventsView::Partition(view) => Some(view.next_seq),
         _ => None,
     }

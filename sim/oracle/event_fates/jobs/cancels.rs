@@ -1,6 +1,7 @@
 //! Follows the cancels of events in any unfinished state. `steps/jobs` checks which ready events they may take.
 
-use chronon_core::events::{CancelledEvent, CancelledStage, EventPlace, JobCommand};
+use chronon_core::events::{CancelledEvent, CancelledStage, EventPlace, EventsCommand};
+use chronon_core::model::PartitionName;
 
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
@@ -11,17 +12,19 @@ use crate::oracle::event_fates::topic::nanos;
 impl Model {
     pub(super) fn cancelled(
         &mut self,
-        name: &str,
-        command: &JobCommand,
+        name: &PartitionName,
+        command: &EventsCommand,
         events: &[CancelledEvent],
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         let now = self.at().now;
-        let topic = self.topics.entry(name.to_owned()).or_default();
-        let history = self.histories.entry(name.to_owned()).or_default();
+        let topic = self.topics.entry(name.clone()).or_default();
+        let history = self.histories.entry(name.clone()).or_default();
         let named: Vec<u64> = match command {
-            JobCommand::CancelNamed(event) => history.acceptances(event).map(|(offset, _)| offset).collect(),
-            JobCommand::CancelAt(places) => {
+            EventsCommand::CancelUnfinished { event, .. } => {
+                history.acceptances(event).map(|(offset, _)| offset).collect()
+            }
+            EventsCommand::CancelAt { places, .. } => {
                 let offset_at = |place: &EventPlace| match *place {
                     EventPlace::Scheduled { due_ms, offset } => {
                         (topic.order.due_of(offset) == Some(nanos(due_ms))).then_some(offset)

@@ -5,11 +5,8 @@ mod cancels;
 mod outcomes;
 
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
-use chronon_core::codec;
-use chronon_core::events::{
-    Due, EventName, ExtendedAnswer, ExtendedCommand, JobAnswer, JobCommand, JobOptions, Published,
-};
-use chronon_core::kernel::Outcome;
+use chronon_core::events::{Due, EventName, EventsAnswer, EventsCommand, EventsError, JobOptions, Published};
+use chronon_core::model::PartitionName;
 use chronon_core::types::{Nanos, Op};
 
 use super::Compared;
@@ -69,51 +66,51 @@ impl Topic {
 }
 
 impl Model {
-    /// Returns a replacement with the due time that its longest wait leaves it, so that the other checks expect that.
-    pub(super) fn with_longest_wait(&mut self, body: &[u8], outcome: &Outcome) -> Option<Vec<u8>> {
-        let wait_max = self.fields.get(0)?.wait_max?;
-        let Ok(ExtendedCommand::Replace { topic: name, mut event, rearms }) = ExtendedCommand::read(body)?
-        else {
-            return None;
-        };
+    /// Gives a replacement the due time that its longest wait leaves it, so that the other checks expect that.
+    pub(super) fn apply_longest_wait(
+        &mut self,
+        command: &mut EventsCommand,
+        result: &Result<EventsAnswer, EventsError>,
+    ) {
+        let Some(wait_max) = self.fields.get(0).and_then(|job| job.wait_max) else { return };
+        let EventsCommand::Replace { topic: name, event, .. } = command else { return };
         let now = self.at().now;
-        let topic = self.topics.get_mut(&name)?;
+        let Some(topic) = self.topics.get_mut(name) else { return };
         let replaced =
-            self.histories.get(&name).into_iter().flat_map(|history| history.acceptances(&event.name));
+            self.histories.get(name).into_iter().flat_map(|history| history.acceptances(&event.name));
         let starts = replaced.filter(|(offset, _)| topic.order.due_of(*offset).is_some()).map(
             |(offset, accepted_at)| topic.jobs.debounced_since.get(&offset).copied().unwrap_or(accepted_at),
         );
         let since = starts.fold(now, u64::min);
         let latest_ms = due_ms(Due::In(wait_max.as_nanos() / MILLISECOND), since);
         event.due = Due::At(due_ms(event.due, now).min(latest_ms));
-        if let Outcome::Done(answer) = outcome
-            && let Ok(ExtendedAnswer::Replaced { published: Published::Accepted { offset, .. }, .. }) =
-                codec::decode(answer.as_slice())
-        {
-            topic.jobs.debounced_since.insert(offset, since);
+        if let Ok(EventsAnswer::Replaced { published: Published::Accepted { offset, .. }, .. }) = result {
+            topic.jobs.debounced_since.insert(*offset, since);
         }
-        Some(ExtendedCommand::Replace { topic: name, event, rearms }.body())
     }
 
     /// Records and checks a command about jobs.
     pub(super) fn job_command(
         &mut self,
-        name: &str,
-        (command, answer): (&JobCommand, &JobAnswer),
+        name: &PartitionName,
+        (command, answer): (&EventsCommand, &EventsAnswer),
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         // The command may concern an event that an earlier one of its entry has made ready.
         self.note_new_ready(compared)?;
         let times = self.at();
-        let topic = self.topics.entry(name.to_owned()).or_default();
+        let topic = self.topics.entry(name.clone()).or_default();
         match (command, answer) {
-            (JobCommand::CancelNamed(_) | JobCommand::CancelAt(_), JobAnswer::Cancelled(events)) => {
+            (
+                EventsCommand::CancelUnfinished { .. } | EventsCommand::CancelAt { .. },
+                EventsAnswer::CancelledUnfinished(events),
+            ) => {
                 return self.cancelled(name, command, events, compared);
             }
-            (JobCommand::Limit { group, limits, is_copy, .. }, _) => {
+            (EventsCommand::Limit { group, limits, is_copy, .. }, _) => {
                 topic.groups.entry(group.clone()).or_default().limited(times.op, limits, *is_copy);
             }
-            (JobCommand::Reserve { group, member, offsets }, JobAnswer::Reserved(deliveries)) => {
+            (EventsCommand::Reserve { group, member, offsets, .. }, EventsAnswer::Reserved(deliveries)) => {
                 if let Some(stray) = deliveries.iter().find(|delivery| !offsets.contains(&delivery.offset)) {
                     let what =
                         format!("expected a reservation of the events {offsets:?}, but it has {stray:?}");
@@ -126,7 +123,7 @@ impl Model {
                 let timed: Vec<_> = timed.collect();
                 topic.groups.entry(group.clone()).or_default().reserved(*member, &timed, times, compared)?;
             }
-            (JobCommand::RestoreResults(rows), _) => {
+            (EventsCommand::RestoreResults { rows, .. }, _) => {
                 for (offset, group, result) in rows {
                     topic.jobs.results.entry(*offset).or_default().push((group.clone(), result.clone()));
                 }

@@ -2,9 +2,9 @@
 //! No run fills the budgets of those.
 
 use chronon_core::events::{
-    AttemptDetail, Disposition, EventOutcome, EventsState, FateQuery, FateView, JobQuery, JobView, Settled,
-    Settlement,
+    AttemptDetail, Disposition, EventOutcome, EventsQuery, EventsState, EventsView, Settled, Settlement,
 };
+use chronon_core::model::PartitionName;
 
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
@@ -16,7 +16,7 @@ impl Model {
     /// Records the reports of a command's settlements. `workers` has the sender of each, if that has a name.
     pub(in crate::oracle::event_fates) fn note_reports(
         &mut self,
-        (name, group): (&String, &String),
+        (name, group): (&PartitionName, &String),
         (settlements, results): (&[Settlement], &[Settled]),
         workers: &[Option<Worker>],
     ) {
@@ -104,9 +104,9 @@ impl Ending {
     }
 }
 
-fn outcome(state: &EventsState, topic: &str, offset: u64) -> EventOutcome {
-    match state.fates(&FateQuery::Jobs(JobQuery::Outcome { topic: topic.to_owned(), offset })) {
-        FateView::Jobs(JobView::Outcome(outcome)) => outcome,
+fn outcome(state: &EventsState, topic: &PartitionName, offset: u64) -> EventOutcome {
+    match state.view(&EventsQuery::Outcome { topic: topic.clone(), offset }) {
+        EventsView::Outcome(outcome) => outcome,
         _ => EventOutcome::default(),
     }
 }

@@ -3,9 +3,8 @@
 use chronon_broker::records::Records;
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{
-    AppendError, Due, EventName, LogId, MarkedRecord, RecordBatch, STAGED_MAX, Stored,
+    AppendError, Due, EventName, LogId, MarkedRecord, RecordBatch, Refusal, STAGED_MAX, Stored,
 };
-use chronon_core::model::Rejection;
 
 use super::producers::Appended;
 use super::{Execution, Target};
@@ -67,7 +66,7 @@ impl Target<'_> {
             (Some(repeat @ Ok(_)), _) => ("RecordOnce", repeat),
             (Some(error), _) => ("ProducerOrder", error),
             (None, _) if !is_open => ("TerminalStays", Err(AppendError::TransactionOver)),
-            (None, Err(AppendError::Refused(refusal))) if self.justifies(sent, &refusal.into()) => {
+            (None, Err(AppendError::Refused(refusal))) if self.justifies(sent, refusal) => {
                 return Ok(());
             }
             (None, Err(error)) => {
@@ -174,20 +173,20 @@ impl Target<'_> {
     }
 
     /// Returns true if the batch may break this limit.
-    fn justifies(&self, sent: &Sent<'_>, rejection: &Rejection) -> bool {
+    fn justifies(&self, sent: &Sent<'_>, refusal: &Refusal) -> bool {
         let Sent { batch, transaction, .. } = *sent;
         let may_be_new = |name: &EventName| self.topic.id_use(name, self.times.now) != IdUse::Held;
         let new = batch.marked.iter().filter(|mark| name_of(mark).is_none_or(|name| may_be_new(&name)));
-        match rejection {
-            Rejection::PayloadTooLong(_) => self.has_long_record(batch),
-            Rejection::TooManyStaged => {
+        match refusal {
+            Refusal::PayloadTooLong { .. } => self.has_long_record(batch),
+            Refusal::TooManyStaged => {
                 transaction.is_some() && self.log.staged.len() + batch.records.len() > STAGED_MAX
             }
-            Rejection::IdInTransaction => new
+            Refusal::IdInTransaction => new
                 .filter_map(name_of)
                 .any(|name| self.log.staged_as(&name).is_some_and(|(stager, _)| Some(stager) != transaction)),
-            Rejection::TooManyIds(_) => self.may_exceed_ids(new.filter_map(name_of).count() as u64),
-            Rejection::TooManyPending(_) => {
+            Refusal::TooManyIds { .. } => self.may_exceed_ids(new.filter_map(name_of).count() as u64),
+            Refusal::TooManyPending { .. } => {
                 self.exceeds_pending(new.filter(|mark| self.waits(mark)).count() as u64)
             }
             _ => false,

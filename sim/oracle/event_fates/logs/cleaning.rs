@@ -4,6 +4,7 @@ use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
     EventsQuery, EventsView, Grace, HoldChange, KeptFrom, KeptView, LogId, LogRun, StablePage, Stored,
 };
+use chronon_core::model::PartitionName;
 use chronon_core::types::{Nanos, Timestamp};
 
 use super::{Log, Logs, Target};
@@ -104,7 +105,7 @@ impl Logs {
     /// Compares a read of each whole log with the model and with the listing of its retained events.
     pub(in crate::oracle::event_fates) fn audit(
         &self,
-        topics: &SortedMap<String, Topic>,
+        topics: &SortedMap<PartitionName, Topic>,
         ask: impl Fn(EventsQuery) -> EventsView,
         read: impl Fn(LogId) -> StablePage,
         times: Times,
@@ -116,7 +117,7 @@ impl Logs {
             compared.kept += 1;
             log.check_head(topic, &page)?;
             let from = KeptFrom::Seq(page.start);
-            if let EventsView::Kept { rows, is_end } =
+            if let EventsView::Kept { rows, is_end, .. } =
                 ask(EventsQuery::Kept { topic: name.clone(), group: String::new(), from })
             {
                 let below = if is_end { page.end } else { rows.last().map_or(0, |row| row.seq) };

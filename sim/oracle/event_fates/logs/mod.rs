@@ -1,6 +1,6 @@
 //! A reference model of record batches, transactions, truncation and key compaction.
 //!
-//! It follows each `LogCommand`, checks the answer, and passes the effects on to the models of the
+//! It follows each such command, checks the answer, and passes the effects on to the models of the
 //! topics. A staged event or acknowledgement reaches those only when its transaction commits, so every
 //! earlier effect, and every effect after an abort, breaks one of their invariants.
 //!
@@ -15,15 +15,12 @@ mod times;
 mod transactions;
 mod uncommitted;
 
-use chronon_core::builtin::BuiltinError;
-use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
-    Cleaning, EventName, EventsAnswer, EventsCommand, EventsError, ExtendedCommand, FamilyAnswer, LogAnswer,
-    LogCommand, LogId, NameHash, PlacedEvent, Published, Stored,
+    Cleaning, EventName, EventsAnswer, EventsCommand, EventsError, LogId, NameHash, PlacedEvent, Published,
+    Refusal, Stored,
 };
-use chronon_core::kernel::Outcome;
-use chronon_core::model::{PublishOutcome, Rejection};
+use chronon_core::model::PartitionName;
 use chronon_core::types::{Op, Timestamp};
 
 use super::Compared;
@@ -45,7 +42,7 @@ pub(super) use uncommitted::{ask_with_uncommitted, audit_listings};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Logs {
     /// The topics that such a command has named.
-    logs: SortedMap<String, Log>,
+    logs: SortedMap<PartitionName, Log>,
     transactions: Transactions,
 }
 
@@ -66,9 +63,9 @@ struct Log {
 pub(super) struct Logged<'a> {
     /// Its position in the entry.
     pub index: u32,
-    pub command: &'a LogCommand,
+    pub command: &'a EventsCommand,
     pub field_sizes: &'a [(usize, u64)],
-    pub outcome: &'a Outcome,
+    pub result: &'a Result<EventsAnswer, EventsError>,
     /// Returns the event that holds a message id after the batch with this index. The answer to a batch
     /// does not name its duplicates, so the model asks this if the topic may have forgotten the id.
     pub holder_after: &'a dyn Fn(usize, &EventName) -> Option<u64>,
@@ -79,12 +76,12 @@ pub(super) struct Execution<'a> {
     pub logged: &'a Logged<'a>,
     pub fields: &'a JobFields,
     pub logs: &'a mut Logs,
-    pub topics: &'a mut SortedMap<String, Topic>,
-    pub histories: &'a mut SortedMap<String, History>,
+    pub topics: &'a mut SortedMap<PartitionName, Topic>,
+    pub histories: &'a mut SortedMap<PartitionName, History>,
     pub times: Times,
     pub compared: &'a mut Compared,
     /// The command's effects so far, by topic.
-    pub acts: Vec<(String, Act)>,
+    pub acts: Vec<(PartitionName, Act)>,
 }
 
 /// The same, for one of the topics that the command names.
@@ -99,7 +96,7 @@ struct Target<'a> {
 
 impl Logs {
     /// Drops the state of a deleted topic.
-    pub(super) fn forget(&mut self, topic: &str) {
+    pub(super) fn forget(&mut self, topic: &PartitionName) {
         self.logs.remove(topic);
     }
 
@@ -111,13 +108,13 @@ impl Logs {
     /// Checks a command outside transactions against the message ids that they have staged.
     pub(super) fn check_staged_ids(
         &mut self,
-        (name, topic): (&str, &mut Topic),
+        (name, topic): (&PartitionName, &mut Topic),
         command: &EventsCommand,
         answer: &EventsAnswer,
     ) -> Result<(), Broken> {
         if let (EventsCommand::Remember { names, .. }, EventsAnswer::Remembered(taken)) = (command, answer) {
             // A backup may bring an id that is staged. The staged event then shares it.
-            for (past, _) in names.iter().zip(taken).filter(|(_, offset)| offset.is_some()) {
+            for ((past, _), _) in names.iter().zip(taken).filter(|(_, offset)| offset.is_some()) {
                 for (arrival, _) in
                     self.logs.get_mut(name).into_iter().flat_map(|log| log.staged.values_mut())
                 {
@@ -132,14 +129,14 @@ impl Logs {
         let staged = || self.logs.get(name).into_iter().flat_map(|log| log.staged.values());
         for (event, result) in results(command, answer) {
             let mut namesakes = staged().filter(|(arrival, _)| arrival.name.as_ref() == Some(&event.name));
-            let (invariant, expected) = match (PublishOutcome::from(result), namesakes.next()) {
-                (PublishOutcome::Accepted { .. }, Some((first, _)))
+            let (invariant, expected) = match (result, namesakes.next()) {
+                (Published::Accepted { .. }, Some((first, _)))
                     if !event.allow_duplicate
                         || !first.shares_name && !topic.unsure.contains(&event.name) =>
                 {
                     ("DedupHolds", "to be refused, because a transaction has staged its message id")
                 }
-                (PublishOutcome::Refused(Rejection::IdInTransaction), None)
+                (Published::Refused(Refusal::IdInTransaction), None)
                     if !topic.sources.repeats_refusal(command, &event.name) =>
                 {
                     ("RefusalJustified", "not to wait, because no transaction has staged its message id")
@@ -172,11 +169,11 @@ impl Logs {
 
 impl Execution<'_> {
     /// Records and checks the command. Returns its effects, by topic.
-    pub(super) fn run(mut self) -> Result<Vec<(String, Act)>, Broken> {
-        let Logged { command, outcome, .. } = *self.logged;
+    pub(super) fn run(mut self) -> Result<Vec<(PartitionName, Act)>, Broken> {
+        let Logged { command, result, .. } = *self.logged;
         let missing = logs_of(command).into_iter().find(|log| !self.has(log));
-        match outcome {
-            Outcome::Done(answer) => {
+        match result {
+            Ok(answer) => {
                 if let Some(log) = missing {
                     let what = format!(
                         "expected the command {} to be refused, because {log:?} does not exist, but it was executed",
@@ -184,16 +181,10 @@ impl Execution<'_> {
                     );
                     return Err(Broken::new("GenerationHolds", what));
                 }
-                let answer = LogAnswer::from_body(answer.as_slice()).map_err(|error| {
-                    let what =
-                        format!("expected a valid reply to a command, but it does not decode: {error}");
-                    Broken::new("FateIsTrue", what)
-                })?;
-                self.execute(command, &answer)?;
+                self.execute(command, answer)?;
             }
-            Outcome::Refused(error) => {
-                if let Ok(BuiltinError::Events(error)) = codec::decode(error.as_slice())
-                    && matches!(error, EventsError::UnknownTopic(_) | EventsError::OtherTopic { .. })
+            Err(error) => {
+                if matches!(error, EventsError::UnknownTopic(_) | EventsError::OtherTopic { .. })
                     && missing.is_none()
                 {
                     let what = format!(
@@ -203,15 +194,14 @@ impl Execution<'_> {
                     return Err(Broken::new("RefusalJustified", what));
                 }
             }
-            _ => {}
         }
         Ok(self.acts)
     }
 
-    fn execute(&mut self, command: &LogCommand, answer: &LogAnswer) -> Result<(), Broken> {
-        use {LogAnswer as A, LogCommand as C};
+    fn execute(&mut self, command: &EventsCommand, answer: &EventsAnswer) -> Result<(), Broken> {
+        use {EventsAnswer as A, EventsCommand as C};
         match (command, answer) {
-            (C::Append { log, transaction, batches }, A::Appended(results))
+            (C::Append { log, transaction, batches, .. }, A::Appended { results, .. })
                 if batches.len() == results.len() =>
             {
                 self.append(log, *transaction, batches, results)
@@ -238,7 +228,7 @@ impl Execution<'_> {
                 target.log.producers.readmit(*producer_max);
                 Ok(())
             }),
-            (C::Restore { log, events, end }, A::Restored(results)) if events.len() == results.len() => {
+            (C::RestoreLog { log, events, end }, A::Published(results)) if events.len() == results.len() => {
                 self.restore(log, events, *end, results)
             }
             _ => Err(misfit(command, answer)),
@@ -252,12 +242,7 @@ impl Execution<'_> {
         end: u64,
         results: &[Published],
     ) -> Result<(), Broken> {
-        let restored = events.iter().map(|placed| placed.restored.clone());
-        let statuses = events.iter().map(|placed| placed.statuses.clone());
-        let extended = ExtendedCommand::Restore {
-            topic: log.topic.clone(),
-            events: restored.clone().zip(statuses).collect(),
-        };
+        let restored = events.iter().map(|placed| (placed.restored.clone(), placed.statuses.clone()));
         let command = EventsCommand::Restore { topic: log.topic.clone(), events: restored.collect() };
         let answer = EventsAnswer::Published(results.to_vec());
         let topic = self.topics.get_mut(&log.topic).expect("the command's topics exist");
@@ -267,7 +252,7 @@ impl Execution<'_> {
         self.act_on(log, |target| {
             let counts_timestamps = target.is_log();
             let Target { topic, history, times, compared, effects, .. } = target;
-            history.record((&command, &answer), Some(&extended), times.now);
+            history.record((&command, &answer), times.now);
             for (item, (placed, result)) in (0..).zip(events.iter().zip(results)) {
                 topic.order.skip_to(placed.seq);
                 topic.restored(
@@ -375,8 +360,8 @@ impl Target<'_> {
     }
 }
 
-fn logs_of(command: &LogCommand) -> Vec<&LogId> {
-    use LogCommand as C;
+fn logs_of(command: &EventsCommand) -> Vec<&LogId> {
+    use EventsCommand as C;
     match command {
         C::Append { log, .. }
         | C::Truncate { log, .. }
@@ -385,14 +370,14 @@ fn logs_of(command: &LogCommand) -> Vec<&LogId> {
         | C::Hold { log, .. }
         | C::Readmit { log, .. }
         | C::RestoreSavings { log, .. }
-        | C::Restore { log, .. } => vec![log],
+        | C::RestoreLog { log, .. } => vec![log],
         C::Stage { parts, .. } => parts.iter().map(|part| &part.log).collect(),
         _ => Vec::new(),
     }
 }
 
 #[track_caller]
-fn misfit(command: &LogCommand, answer: &LogAnswer) -> Broken {
+fn misfit(command: &EventsCommand, answer: &EventsAnswer) -> Broken {
     let what =
         format!("expected an answer that fits the command {}, but it is {answer:?}", variant_name(command));
     Broken::new("FateIsTrue", what)

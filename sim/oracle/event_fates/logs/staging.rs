@@ -3,9 +3,9 @@
 use std::mem::discriminant;
 
 use chronon_core::events::{
-    JobOptions, LogAnswer, LogId, NewEvent, Published, STAGED_MAX, Settled, StagedAck, StagedPart, Stored,
+    EventsAnswer, JobOptions, LogId, NewEvent, Published, Refusal, STAGED_MAX, Settled, StagedAck,
+    StagedPart, Stored,
 };
-use chronon_core::model::{PublishOutcome, Rejection};
 
 use super::{Execution, Target, misfit};
 use crate::oracle::event_fates::arrivals::{Arrival, IdUse, due_ms};
@@ -19,27 +19,29 @@ impl Execution<'_> {
         &mut self,
         transaction: Option<u64>,
         parts: &[StagedPart],
-        answer: &LogAnswer,
+        answer: &EventsAnswer,
     ) -> Result<(), Broken> {
         let logs = || parts.iter().map(|part| &part.log);
         let is_open = transaction.is_none_or(|number| self.logs.transactions.enrol(number, logs()));
-        if is_open == (*answer == LogAnswer::TransactionOver) {
+        if is_open == (*answer == EventsAnswer::TransactionOver) {
             let what = format!(
                 "expected the transaction {transaction:?} to stage work exactly until it is sealed or resolved (it is open: {is_open}), but the answer is {answer:?}"
             );
             return Err(Broken::new("TerminalStays", what));
         }
         let results = match answer {
-            LogAnswer::TransactionOver => return Ok(()),
-            LogAnswer::Staged(results) if results.iter().map(counts).eq(parts.iter().map(wanted_counts)) => {
+            EventsAnswer::TransactionOver => return Ok(()),
+            EventsAnswer::Staged(results)
+                if results.iter().map(counts).eq(parts.iter().map(wanted_counts)) =>
+            {
                 results
             }
             _ => return Err(misfit(self.logged.command, answer)),
         };
-        let is_refusal = |result: &Published| match PublishOutcome::from(result) {
-            PublishOutcome::Accepted { .. } | PublishOutcome::Duplicate { .. } => false,
-            PublishOutcome::KeyMoved => transaction.is_none(),
-            PublishOutcome::Refused(_) => true,
+        let is_refusal = |result: &Published| match result {
+            Published::Accepted { .. } | Published::Duplicate { .. } => false,
+            Published::KeyMoved => transaction.is_none(),
+            Published::Refused(_) => true,
         };
         let has_refusal = results.iter().any(|(events, acks)| {
             events.iter().any(is_refusal) || acks.iter().any(|ack| *ack != Settled::Done)
@@ -93,12 +95,12 @@ impl Execution<'_> {
         })
     }
 
-    pub(super) fn seal(&mut self, transaction: u64, answer: &LogAnswer) -> Result<(), Broken> {
+    pub(super) fn seal(&mut self, transaction: u64, answer: &EventsAnswer) -> Result<(), Broken> {
         self.compared.refusals += 1;
-        let mut expected = LogAnswer::TransactionOver;
+        let mut expected = EventsAnswer::TransactionOver;
         if let Some(known) = self.logs.transactions.join(transaction) {
             known.is_sealed = true;
-            expected = LogAnswer::Sealed(!known.has_refusal);
+            expected = EventsAnswer::Sealed(!known.has_refusal);
         }
         if *answer != expected {
             let what = format!(
@@ -194,7 +196,7 @@ impl Target<'_> {
             Published::Duplicate { offset } if staged != Some((transaction, offset)) => {
                 self.topic.check_duplicate(&event.name, offset, self.compared)
             }
-            Published::Duplicate { .. } | Published::Refused(_) => Ok(()),
+            Published::Duplicate { .. } | Published::KeyMoved | Published::Refused(_) => Ok(()),
         }
     }
 
@@ -204,19 +206,17 @@ impl Target<'_> {
         let expected_ms = due_ms(event.due, now);
         let is_full = self.exceeds_pending(u64::from(nanos(expected_ms) > now));
         let flaw = refusal(event, &self.topic.config, nanos(expected_ms).max(now));
-        match PublishOutcome::from(result) {
-            PublishOutcome::Accepted { due_ms, .. } => flaw.is_none() && !is_full && due_ms == expected_ms,
-            PublishOutcome::Duplicate { .. } => !event.allow_duplicate,
-            PublishOutcome::KeyMoved => true,
-            PublishOutcome::Refused(Rejection::TooManyPending(_)) => is_full,
-            PublishOutcome::Refused(Rejection::TooManyIds(_)) => self.may_exceed_ids(1),
-            PublishOutcome::Refused(Rejection::TooManyStaged) => self.log.staged.len() >= STAGED_MAX,
-            PublishOutcome::Refused(Rejection::IdInTransaction) => {
+        match result {
+            Published::Accepted { due_ms, .. } => flaw.is_none() && !is_full && *due_ms == expected_ms,
+            Published::Duplicate { .. } => !event.allow_duplicate,
+            Published::KeyMoved => true,
+            Published::Refused(Refusal::TooManyPending { .. }) => is_full,
+            Published::Refused(Refusal::TooManyIds { .. }) => self.may_exceed_ids(1),
+            Published::Refused(Refusal::TooManyStaged) => self.log.staged.len() >= STAGED_MAX,
+            Published::Refused(Refusal::IdInTransaction) => {
                 self.log.staged_as(&event.name).is_some_and(|(stager, _)| stager != transaction)
             }
-            PublishOutcome::Refused(rejection) => {
-                flaw.is_some_and(|flaw| discriminant(&Rejection::from(&flaw)) == discriminant(&rejection))
-            }
+            Published::Refused(told) => flaw.is_some_and(|flaw| discriminant(&flaw) == discriminant(told)),
         }
     }
 

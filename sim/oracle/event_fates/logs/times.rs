@@ -1,21 +1,25 @@
 //! Checks the index by which a read of a log seeks a time.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{EventsState, FateQuery, LogId, LogRead};
+use chronon_core::events::{EventsQuery, EventsState, EventsView, LogId, LogRead};
+use chronon_core::model::PartitionName;
 
 use crate::oracle::event_fates::broken::Broken;
 use crate::oracle::event_fates::topic::Topic;
 
 /// Checks that a seek to the earliest of all times skips no record.
 pub(in crate::oracle::event_fates) fn audit_times(
-    topics: &SortedMap<String, Topic>,
+    topics: &SortedMap<PartitionName, Topic>,
     state: &EventsState,
 ) -> Result<(), Broken> {
     for (name, topic) in topics {
         let first_offset = |since_ms| {
             let log = LogId { topic: name.clone(), id: topic.id };
             let reads = vec![LogRead { log, from: 0, since_ms, bytes_max: 0 }];
-            let page = state.fates(&FateQuery::Logs { reads, bytes_max: 0 }).into_log_pages()?.pop()?;
+            let EventsView::Logs(mut pages) = state.view(&EventsQuery::Logs { reads, bytes_max: 0 }) else {
+                return None;
+            };
+            let page = pages.pop()?;
             Some(page.runs.first().map_or(page.next, |run| run.seq))
         };
         let first = first_offset(None);

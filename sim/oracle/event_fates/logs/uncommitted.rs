@@ -1,10 +1,8 @@
 //! Follows the records that transactions append to a log at once.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{Events, EventsQuery, EventsState, EventsView, KeptFrom, RecordBatch};
-use chronon_core::kernel::{ChrApplication, QueryContext};
-use chronon_core::model::Retention;
-use chronon_core::types::Op;
+use chronon_core::events::{EventsQuery, EventsState, EventsView, KeptFrom, RecordBatch};
+use chronon_core::model::{PartitionName, Retention};
 
 use super::Target;
 use crate::oracle::event_fates::broken::Broken;
@@ -13,7 +11,7 @@ use crate::oracle::event_fates::topic::Topic;
 
 impl Target<'_> {
     pub(super) fn is_log(&self) -> bool {
-        self.topic.config.retention() == Retention::Log
+        self.topic.config.retention == Retention::Log
     }
 
     pub(super) fn appends_at_once(&self, transaction: u64, batch: &RecordBatch) -> bool {
@@ -37,20 +35,19 @@ impl Target<'_> {
 /// Its listings also have the records of open transactions, which count for retention.
 pub(in crate::oracle::event_fates) fn ask_with_uncommitted(
     state: &EventsState,
-    question: EventsQuery,
-    op: Op,
+    question: &EventsQuery,
 ) -> EventsView {
-    if let EventsQuery::Kept { topic, group, from } = &question
+    if let EventsQuery::Kept { topic, group, from } = question
         && let Some(view) = state.kept_with_uncommitted(topic, group, *from)
     {
         return view;
     }
-    Events.query(state, question, &mut QueryContext { op })
+    state.view(question)
 }
 
 /// Checks that listings and backups have all retained events except the records of open transactions.
 pub(in crate::oracle::event_fates) fn audit_listings(
-    topics: &SortedMap<String, Topic>,
+    topics: &SortedMap<PartitionName, Topic>,
     state: &EventsState,
 ) -> Result<(), Broken> {
     for (name, topic) in topics.iter().filter(|(_, topic)| !topic.uncommitted.is_empty()) {
@@ -61,7 +58,7 @@ pub(in crate::oracle::event_fates) fn audit_listings(
         expected.retain(|seq| !topic.uncommitted.contains_key(seq));
         let kept = EventsQuery::Kept { topic: name.clone(), group: String::new(), from: KeptFrom::Seq(0) };
         for query in [kept, EventsQuery::Endings { topic: name.clone(), from: 0 }] {
-            let view = Events.query(state, query, &mut QueryContext { op: Op::GENESIS });
+            let view = state.view(&query);
             if let Some(listed) = seqs_of(view).filter(|listed| *listed != expected) {
                 let what = format!(
                     "expected topic {name} to list the committed events {expected:?}, but it lists {listed:?}"
@@ -76,8 +73,8 @@ pub(in crate::oracle::event_fates) fn audit_listings(
 /// Returns `None` unless the page is the whole listing.
 fn seqs_of(view: EventsView) -> Option<Vec<u64>> {
     match view {
-        EventsView::Kept { rows, is_end: true } => Some(rows.iter().map(|row| row.seq).collect()),
-        EventsView::Endings { rows, is_end: true } => Some(rows.iter().map(|(row, _)| row.seq).collect()),
+        EventsView::Kept { rows, is_end: true, .. } => Some(rows.iter().map(|row| row.seq).collect()),
+        EventsView::Endings { rows, is_end: true, .. } => Some(rows.iter().map(|(row, _)| row.seq).collect()),
         _ => None,
     }
 }

@@ -1,17 +1,16 @@
 //! The commands of consumers, and those that administer their groups.
 
 use chronon_core::events::{
-    Delivery, Disposition, EventsCommand, EventsQuery, EventsView, ExtendedCommand, GrantId, GroupChange,
-    GroupOptions, MemberId, Mode, Settlement, Start,
+    Delivery, Disposition, EventsCommand, EventsQuery, EventsView, GrantId, GroupChange, GroupOptions,
+    MemberId, Mode, SettleNotes, Settlement, Start,
 };
 use chronon_core::types::{Nanos, Timestamp};
 
 use super::Users;
-use super::run::Order;
 use super::samples::{ANNE, BERT, MS};
 
 impl Users {
-    pub(super) fn join(&mut self) -> Option<Order> {
+    pub(super) fn join(&mut self) -> Option<EventsCommand> {
         let topic = self.topic.clone();
         let group = self.group();
         let options = self.options();
@@ -19,15 +18,15 @@ impl Users {
         let lease = self.span(&[200, 5000]);
         let insists = self.one_in(10);
         let count = self.draw.between(1, 3) as u32;
-        Some(Order::Base(if self.one_in(3) {
-            EventsCommand::Claim { topic, group, options, insists, member, count, lease }
+        Some(if self.one_in(3) {
+            EventsCommand::Claim { topic, group, options, insists, member, count, lease, worker: None }
         } else {
             let credits = if self.one_in(8) { 0 } else { count };
-            EventsCommand::Attach { topic, group, options, insists, member, credits, lease }
-        }))
+            EventsCommand::Attach { topic, group, options, insists, member, credits, lease, worker: None }
+        })
     }
 
-    pub(super) fn settle(&mut self) -> Option<Order> {
+    pub(super) fn settle(&mut self) -> Option<EventsCommand> {
         let topic = self.topic.clone();
         let (group, member, Delivery { grant, attempt, .. }) = self.delivery()?;
         let disposition = match self.draw.below(10) {
@@ -40,33 +39,18 @@ impl Users {
         let is_filtered = disposition == Disposition::Ack && self.one_in(5);
         let settlement = Settlement { seq: grant.seq, attempt, granted: grant.op, disposition };
         let after = self.draw.coin().then(GrantId::default);
-        Some(if is_filtered {
-            let settlements = vec![(settlement, true)];
-            Order::Extended(ExtendedCommand::Settle {
-                topic,
-                group,
-                member,
-                settlements,
-                statuses: Vec::new(),
-                after,
-            })
-        } else {
-            Order::Base(EventsCommand::Settle { topic, group, member, settlements: vec![settlement], after })
-        })
+        let notes =
+            SettleNotes { filtered: Vec::from_iter(is_filtered.then_some(true)), ..SettleNotes::default() };
+        Some(EventsCommand::Settle { topic, group, member, settlements: vec![settlement], after, notes })
     }
 
-    pub(super) fn detach(&mut self) -> Option<Order> {
+    pub(super) fn detach(&mut self) -> Option<EventsCommand> {
         let (group, member, delivery) = self.delivery()?;
-        Some(Order::Base(EventsCommand::Detach {
-            topic: self.topic.clone(),
-            group,
-            member,
-            begun: delivery.grant,
-        }))
+        Some(EventsCommand::Detach { topic: self.topic.clone(), group, member, begun: delivery.grant })
     }
 
     /// Redrives or discards a dead letter, and at times names another event too.
-    pub(super) fn revive(&mut self) -> Option<Order> {
+    pub(super) fn revive(&mut self) -> Option<EventsCommand> {
         let topic = self.topic.clone();
         let group = self.group();
         let question = EventsQuery::Dead { topic: topic.clone(), group: group.clone(), from: 0 };
@@ -75,17 +59,17 @@ impl Users {
         if self.one_in(3) {
             letters.push(self.seq());
         }
-        Some(Order::Base(if self.draw.coin() {
+        Some(if self.draw.coin() {
             EventsCommand::Redrive { topic, group, letters }
         } else {
             EventsCommand::Discard { topic, group, letters }
-        }))
+        })
     }
 
-    pub(super) fn administer_group(&mut self) -> Option<Order> {
+    pub(super) fn administer_group(&mut self) -> Option<EventsCommand> {
         let topic = self.topic.clone();
         let group = self.group();
-        Some(Order::Base(match self.draw.below(8) {
+        Some(match self.draw.below(8) {
             0 => EventsCommand::MakeGroup { topic, group, options: self.options() },
             1 => EventsCommand::DeleteGroup { topic, group, force: self.draw.coin() },
             2 => EventsCommand::PauseGroup { topic, group, pauses: self.one_in(3) },
@@ -100,7 +84,7 @@ impl Users {
                 };
                 EventsCommand::AlterGroup { topic, group, change }
             }
-        }))
+        })
     }
 
     /// Learns of new deliveries by a query, as a streaming consumer does. The log does not show them.

@@ -3,8 +3,8 @@
 use chronon_core::builtin::BuiltinState;
 use chronon_core::events::{
     Amount, AttemptReport, Direction, Disposition, Due, EventPlace, EventsCommand, EventsQuery, EventsView,
-    ExtendedCommand, FateQuery, FateView, GroupLimits, JobCommand, JobOptions, JobQuery, JobView, KeptFrom,
-    KeptView, LogCommand, MemberId, Mode, NewEvent, PortionChange, Rate, Share, WrittenNotice, flow_hash,
+    GroupLimits, JobOptions, KeptFrom, KeptView, MemberId, Mode, NewEvent, PortionChange, Rate, Share,
+    WrittenNotice, flow_hash,
 };
 use chronon_core::types::Nanos;
 
@@ -27,56 +27,41 @@ impl Theme {
 
 impl Users {
     /// Gives a command the fields about jobs that it can have.
-    pub(super) fn with_job_fields(&mut self, order: Order) -> Order {
-        let event_count = match &order {
-            Order::Base(EventsCommand::Publish { events, .. } | EventsCommand::Occur { events, .. }) => {
-                events.len()
+    pub(super) fn with_job_fields(&mut self, mut command: EventsCommand) -> Order {
+        let mut event_count = command.events_mut().len();
+        match &mut command {
+            EventsCommand::Claim { worker, .. } if !self.one_in(4) => {
+                *worker = Some(self.pick(&["first", "second"]).to_owned());
             }
-            Order::Base(EventsCommand::Forward { events, .. }) => events.len(),
-            Order::Base(EventsCommand::Restore { events, .. }) => events.len(),
-            Order::Extended(ExtendedCommand::Replace { .. }) => 1,
-            Order::Log(LogCommand::Stage { parts, .. }) => parts.iter().map(|part| part.events.len()).sum(),
-            Order::Log(LogCommand::Restore { events, .. }) => events.len(),
-            Order::Base(command @ EventsCommand::Claim { .. }) if !self.one_in(4) => {
-                return Order::Named(command.clone(), self.pick(&["first", "second"]));
-            }
-            Order::Base(command @ EventsCommand::Attach { .. }) if self.one_in(3) => {
-                return Order::Named(command.clone(), "streamer");
-            }
-            Order::Base(EventsCommand::Settle { topic, group, member, settlements, after })
-                if self.draw.coin() =>
+            EventsCommand::Attach { worker, .. } if self.one_in(3) => *worker = Some("streamer".to_owned()),
+            EventsCommand::Settle { settlements, notes, .. }
+                if notes.filtered.is_empty() && self.draw.coin() =>
             {
-                let report = self.report(&settlements[0].disposition);
-                let command = ExtendedCommand::Settle {
-                    topic: topic.clone(),
-                    group: group.clone(),
-                    member: *member,
-                    settlements: vec![(settlements[0].clone(), false)],
-                    statuses: Vec::new(),
-                    after: *after,
-                };
-                return Order::Reported(command, Vec::from_iter(report));
+                notes.reports.extend(self.report(&settlements[0].disposition));
             }
-            _ => return order,
-        };
-        let jobs = (0..event_count).map(|_| self.job_options()).collect();
-        Order::WithJobs(Box::new(order), jobs)
+            // Their events are templates and copies, which get no options of their own.
+            EventsCommand::Recur { .. } | EventsCommand::Declare(_) | EventsCommand::Carry { .. } => {
+                event_count = 0
+            }
+            _ => {}
+        }
+        Order { command, jobs: (0..event_count).map(|_| self.job_options()).collect() }
     }
 
     /// Publishes enough events that several lanes wait.
-    pub(super) fn publish_many(&mut self) -> Option<Order> {
+    pub(super) fn publish_many(&mut self) -> Option<EventsCommand> {
         let events = self.some(10, |users| NewEvent { due: Due::In(0), expires: None, ..users.event() });
         let has_room = self.kept_rows().len() < WAITING_MAX;
-        has_room.then(|| Order::Base(EventsCommand::Publish { topic: self.topic.clone(), events }))
+        has_room.then(|| EventsCommand::Publish { topic: self.topic.clone(), events })
     }
 
     /// Replaces one event again and again before it is due.
-    pub(super) fn debounce(&mut self) -> Option<Order> {
+    pub(super) fn debounce(&mut self) -> Option<EventsCommand> {
         let event = NewEvent { name: name("debounced"), due: Due::In(500), ..self.event() };
-        Some(Order::Extended(ExtendedCommand::Replace { topic: self.topic.clone(), event, rearms: true }))
+        Some(EventsCommand::Replace { topic: self.topic.clone(), event, rearms: true })
     }
 
-    pub(super) fn limit(&mut self) -> Option<Order> {
+    pub(super) fn limit(&mut self) -> Option<EventsCommand> {
         let mut limits = GroupLimits::default();
         let rates = [20, 50, 3].map(|count| Rate { count, period: Nanos::from_secs(1) });
         if self.has_theme(Theme::Limits) {
@@ -93,12 +78,17 @@ impl Users {
         limits.failure_topic = self.pick(&["", "failures", "failures", "alarms"]).to_owned();
         let count = self.pick(&[1, 1, 1, 2, 3]);
         let share = Share { position: self.draw.below(count.into()) as u32, count };
-        let command = JobCommand::Limit { group: self.group(), limits, share, is_copy: self.one_in(6) };
-        self.job_order(command)
+        Some(EventsCommand::Limit {
+            topic: self.topic.clone(),
+            group: self.group(),
+            limits,
+            share,
+            is_copy: self.one_in(6),
+        })
     }
 
     /// The rounds follow the clock, so that most raises find theirs.
-    pub(super) fn move_portion(&mut self) -> Option<Order> {
+    pub(super) fn move_portion(&mut self) -> Option<EventsCommand> {
         let direction = match self.draw.below(3) {
             0 => Direction::Lower { count: self.pick(&[2, 3, 3]), original_count: 2 },
             _ => Direction::Raise,
@@ -113,14 +103,13 @@ impl Users {
         };
         let amounts = scopes.map(amount).collect();
         let change = PortionChange { round: (self.at_ns / 2_000_000_000 + 1) * 100, direction, amounts };
-        let command = JobCommand::Move { group: self.group(), change };
-        self.job_order(command)
+        Some(EventsCommand::MovePortions { topic: self.topic.clone(), group: self.group(), change })
     }
 
-    pub(super) fn cancel_unfinished(&mut self) -> Option<Order> {
+    pub(super) fn cancel_unfinished(&mut self) -> Option<EventsCommand> {
         if self.draw.coin() {
             let event = self.used_name()?;
-            return self.job_order(JobCommand::CancelNamed(event));
+            return Some(EventsCommand::CancelUnfinished { topic: self.topic.clone(), event });
         }
         let mut places = self.some(2, |users| EventPlace::Ready(users.seq()));
         places.extend(self.delivery().map(|(.., delivery)| EventPlace::Ready(delivery.grant.seq)));
@@ -133,11 +122,11 @@ impl Users {
                 offset: row.offset,
             });
         }
-        self.job_order(JobCommand::CancelAt(places))
+        Some(EventsCommand::CancelAt { topic: self.topic.clone(), places })
     }
 
     /// Removes the oldest notices, or seldom queues that of a pause or some from a backup.
-    pub(super) fn notice(&mut self) -> Option<Order> {
+    pub(super) fn notice(&mut self) -> Option<EventsCommand> {
         if self.one_in(6) {
             let written = |message_id: &str| WrittenNotice {
                 target: "failures".to_owned(),
@@ -146,23 +135,30 @@ impl Users {
                 body: message_id.to_uppercase(),
             };
             let notices = [(); 2].map(|()| written(self.pick(&["a", "b", "c"])));
-            return self.job_order(JobCommand::RestoreNotices(notices.into()));
+            return Some(EventsCommand::RestoreNotices {
+                topic: self.topic.clone(),
+                notices: notices.into(),
+            });
         }
         if self.one_in(4) {
-            let command = JobCommand::NoticePause { group: self.group(), why: "gone".to_owned() };
-            return self.job_order(command);
+            return Some(EventsCommand::NoticePause {
+                topic: self.topic.clone(),
+                group: self.group(),
+                why: "gone".to_owned(),
+            });
         }
         let BuiltinState::Events(state) = self.run.scripted.executor.state() else { return None };
-        let FateView::Jobs(JobView::Notices(page)) =
-            state.fates(&FateQuery::Jobs(JobQuery::Notices { after: 0 }))
-        else {
+        let EventsView::Notices(page) = state.view(&EventsQuery::Notices { after: 0 }) else {
             return None;
         };
-        self.job_order(JobCommand::Noticed(page?.rows.iter().take(2).map(|(number, ..)| *number).collect()))
+        Some(EventsCommand::Noticed {
+            topic: self.topic.clone(),
+            numbers: page?.rows.iter().take(2).map(|(number, ..)| *number).collect(),
+        })
     }
 
     /// Reserves an event as a restore does. An open delivery of an ordered group was the first of its key.
-    pub(super) fn reserve(&mut self) -> Option<Order> {
+    pub(super) fn reserve(&mut self) -> Option<EventsCommand> {
         let group = self.group();
         let EventsView::Partition(view) = self.run.ask(EventsQuery::Partition { topic: self.topic.clone() })
         else {
@@ -172,7 +168,7 @@ impl Users {
         let seq = if known.options.mode == Mode::Ordered { known.floor } else { self.seq() };
         let offsets = vec![self.kept_rows().iter().find(|row| row.seq == seq)?.offset];
         let member = self.pick(&[ANNE, MemberId(3)]);
-        self.job_order(JobCommand::Reserve { group, member, offsets })
+        Some(EventsCommand::Reserve { topic: self.topic.clone(), group, member, offsets })
     }
 
     fn job_options(&mut self) -> JobOptions {
@@ -217,10 +213,6 @@ impl Users {
         let query =
             EventsQuery::Kept { topic: self.topic.clone(), group: String::new(), from: KeptFrom::Seq(0) };
         if let EventsView::Kept { rows, .. } = self.run.ask(query) { rows } else { Vec::new() }
-    }
-
-    fn job_order(&self, command: JobCommand) -> Option<Order> {
-        Some(Order::Extended(ExtendedCommand::Job { topic: self.topic.clone(), command }))
     }
 
     fn has_theme(&self, theme: Theme) -> bool {

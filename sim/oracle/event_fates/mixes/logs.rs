@@ -2,44 +2,45 @@
 
 use chronon_core::builtin::BuiltinState;
 use chronon_core::events::{
-    EventStatus, EventsQuery, EventsView, HoldChange, KeptFrom, LogAnswer, LogCommand, LogId, MarkedRecord,
-    PlacedEvent, ProducerSequence, RecordBatch, StagedAck, StagedPart,
+    EventStatus, EventsAnswer, EventsCommand, EventsQuery, EventsView, HoldChange, KeptFrom, LogId,
+    MarkedRecord, PlacedEvent, ProducerSequence, RecordBatch, StagedAck, StagedPart,
 };
 
 use super::Users;
-use super::run::Order;
 use super::samples::batch;
 use crate::oracle::event_fates::read_log;
 
 impl Users {
-    pub(super) fn append(&mut self) -> Option<Order> {
+    pub(super) fn append(&mut self) -> Option<EventsCommand> {
         let transaction = self.one_in(3).then(|| self.transaction());
         let batches = self.some(2, Self::batch);
-        Some(Order::Log(LogCommand::Append { log: self.log(), transaction, batches }))
+        Some(EventsCommand::Append { log: self.log(), transaction, batches, changes: Vec::new() })
     }
 
-    pub(super) fn stage(&mut self) -> Option<Order> {
+    pub(super) fn stage(&mut self) -> Option<EventsCommand> {
         let transaction = (!self.one_in(3)).then(|| self.transaction());
         let count = self.pick(&[1, 1, 1, 2]);
         let parts = (0..count).map(|_| self.part()).collect();
-        Some(Order::Log(LogCommand::Stage { transaction, parts }))
+        Some(EventsCommand::Stage { transaction, parts })
     }
 
-    pub(super) fn seal(&mut self) -> Option<Order> {
-        Some(Order::Log(LogCommand::Seal(self.transaction())))
+    pub(super) fn seal(&mut self) -> Option<EventsCommand> {
+        Some(EventsCommand::Seal(self.transaction()))
     }
 
     /// Decides the oldest open transaction. At times it also decides another, or repeats a decision.
-    pub(super) fn resolve(&mut self) -> Option<Order> {
+    pub(super) fn resolve(&mut self) -> Option<EventsCommand> {
         let mut decisions = Vec::from_iter(self.one_in(4).then(|| (self.transaction(), self.draw.coin())));
         decisions.push((self.first_open, !self.one_in(3)));
         self.first_open += 1;
-        Some(Order::Log(LogCommand::Resolve { decisions, floor: self.first_open - self.draw.below(2) }))
+        Some(EventsCommand::Resolve { decisions, floor: self.first_open - self.draw.below(2) })
     }
 
     /// Mostly lets a producer use the sequence numbers of a refused batch again.
-    pub(super) fn note_answer(&mut self, command: &LogCommand, answer: &LogAnswer) {
-        let (LogCommand::Append { batches, .. }, LogAnswer::Appended(results)) = (command, answer) else {
+    pub(super) fn note_answer(&mut self, command: &EventsCommand, answer: &EventsAnswer) {
+        let (EventsCommand::Append { batches, .. }, EventsAnswer::Appended { results, .. }) =
+            (command, answer)
+        else {
             return;
         };
         for (batch, result) in batches.iter().zip(results) {
@@ -49,20 +50,17 @@ impl Users {
         }
     }
 
-    pub(super) fn truncate(&mut self) -> Option<Order> {
+    pub(super) fn truncate(&mut self) -> Option<EventsCommand> {
         let below = (!self.one_in(4)).then(|| self.seq());
-        Some(Order::Log(LogCommand::Truncate { log: self.log(), below }))
+        Some(EventsCommand::Truncate { log: self.log(), below })
     }
 
     /// Moves the hold of Kafka groups, or readmits the producers of a deleted topic.
-    pub(super) fn hold(&mut self) -> Option<Order> {
+    pub(super) fn hold(&mut self) -> Option<EventsCommand> {
         let log = self.log();
         let change = match self.draw.below(8) {
             0 => {
-                return Some(Order::Log(LogCommand::Readmit {
-                    log,
-                    producer_max: self.draw.below(2) as i64,
-                }));
+                return Some(EventsCommand::Readmit { log, producer_max: self.draw.below(2) as i64 });
             }
             1..=3 => HoldChange::Lower(self.seq()),
             4 | 5 => HoldChange::Set(Some(self.seq())),
@@ -70,17 +68,17 @@ impl Users {
         };
         // Some moves come late.
         let revision = self.next_seq() + self.draw.below(4);
-        Some(Order::Log(LogCommand::Hold { log, change, revision }))
+        Some(EventsCommand::Hold { log, change, revision })
     }
 
     /// Removes some obsolete events, or ends a pass of key compaction.
-    pub(super) fn compact(&mut self) -> Option<Order> {
+    pub(super) fn compact(&mut self) -> Option<EventsCommand> {
         let log = self.log();
         if self.one_in(3) {
             let BuiltinState::Events(state) = self.run.scripted.executor.state() else { return None };
             let ended = read_log(state, log.clone(), 0).cleaning.grace.filter(|_| self.draw.coin());
             let has_tombstones = !self.one_in(4);
-            return Some(Order::Log(LogCommand::Cleaned { log, below: self.seq(), has_tombstones, ended }));
+            return Some(EventsCommand::Cleaned { log, below: self.seq(), has_tombstones, ended });
         }
         let question =
             EventsQuery::Kept { topic: log.topic.clone(), group: String::new(), from: KeptFrom::Seq(0) };
@@ -99,10 +97,10 @@ impl Users {
             }
             later_keys.push(key);
         }
-        Some(Order::Log(LogCommand::Compact { log, superseded, tombstones, retention: self.span(&[0, 200]) }))
+        Some(EventsCommand::Compact { log, superseded, tombstones, retention: self.span(&[0, 200]) })
     }
 
-    pub(super) fn restore_log(&mut self) -> Option<Order> {
+    pub(super) fn restore_log(&mut self) -> Option<EventsCommand> {
         let mut seq = self.next_seq().saturating_sub(1);
         let mut events = self.some(3, |users| {
             seq += users.draw.below(3);
@@ -111,7 +109,7 @@ impl Users {
             PlacedEvent { seq, timestamp: 0, is_named: users.draw.coin(), restored, statuses }
         });
         events.pop();
-        Some(Order::Log(LogCommand::Restore { log: self.log(), events, end: seq }))
+        Some(EventsCommand::RestoreLog { log: self.log(), events, end: seq })
     }
 
     fn batch(&mut self) -> RecordBatch {

@@ -1,4 +1,4 @@
-//! Runs random commands of every family on one topic, through the real executor and the oracle.
+//! Runs random commands of every kind on one topic, through the real executor and the oracle.
 //!
 //! A cluster spends most of a run on consensus, so its commands seldom meet in one partition. These are dense,
 //! and their timers fire late. The report of a failure has a shrunken history.
@@ -17,10 +17,7 @@ mod topic;
 use std::fmt::Write as _;
 
 use chronon_core::builtin::Builtin;
-use chronon_core::events::{
-    Delivery, EventsAnswer, EventsCommand, ExtendedAnswer, FamilyAnswer, LogAnswer, MemberId,
-    ProducerSequence,
-};
+use chronon_core::events::{Delivery, EventsAnswer, EventsCommand, MemberId, ProducerSequence};
 use chronon_core::kernel::{ChrApplication, Outcome, Schema};
 use chronon_core::model::PartitionName;
 
@@ -31,6 +28,7 @@ use self::tiering::Tiering;
 use super::Compared;
 use super::broken::Broken;
 use crate::oracle::Violation;
+use crate::oracle::decode::events::is_about_logs;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::workload::scripted::{START_NS, lone_group};
 
@@ -49,7 +47,7 @@ struct Users {
     /// Draws the steps back of the time.
     clock: Draw,
     at_ns: u64,
-    topic: String,
+    topic: PartitionName,
     topic_id: u32,
     revision: u64,
     /// True if the topic stays a log at its limit of bytes, as a busy Kafka topic is.
@@ -71,7 +69,7 @@ struct Users {
 }
 
 /// Draws a command, unless the state has nothing for it to act on.
-type Action = fn(&mut Users) -> Option<Order>;
+type Action = fn(&mut Users) -> Option<EventsCommand>;
 
 impl Users {
     fn new(mix @ Mix { seed, theme }: Mix) -> Self {
@@ -82,7 +80,7 @@ impl Users {
             draw,
             clock: Randomness::new(seed, 0).draw(Purpose::Workload, 1, &[]),
             at_ns: 0,
-            topic: PartitionName { topic: "t", position }.encode(),
+            topic: PartitionName { topic: "t".to_owned(), position },
             topic_id: 1,
             revision: 0,
             is_full_log: seed.is_multiple_of(5),
@@ -111,14 +109,16 @@ impl Users {
         let wakeup = Builtin.next_wakeup(self.run.scripted.executor.state());
         let mut orders = Vec::new();
         if !self.has_topic() {
-            orders.extend(self.configure());
+            orders.extend(self.configure().map(Order::from));
         } else if wakeup.is_none_or(|at| at.as_nanos() > START_NS + self.at_ns) || self.one_in(3) {
             for _ in 0..*self.draw.pick(&[1, 1, 1, 1, 2, 3]) {
                 let action = *self.draw.pick(actions);
-                let order = action(self);
-                orders.extend(
-                    order.map(|order| if self.theme.is_some() { self.with_job_fields(order) } else { order }),
-                );
+                let Some(command) = action(self) else { continue };
+                orders.push(if self.theme.is_some() {
+                    self.with_job_fields(command)
+                } else {
+                    command.into()
+                });
             }
         }
         Line { at_ns: self.at_ns, orders }
@@ -190,7 +190,7 @@ fn run_with_jobs(seed: u64) -> Result<Compared, Violation> {
 }
 
 /// Runs a mix, and shows `observe` the answers about logs.
-fn run_observed(mix: Mix, observe: &mut dyn FnMut(&LogAnswer)) -> Result<Compared, Violation> {
+fn run_observed(mix: Mix, observe: &mut dyn FnMut(&EventsAnswer)) -> Result<Compared, Violation> {
     let mut users = Users::new(mix);
     // Each seed leaves out some commands, so that the others go deep.
     let mut actions = vec![Users::publish as Action];
@@ -204,9 +204,11 @@ fn run_observed(mix: Mix, observe: &mut dyn FnMut(&LogAnswer)) -> Result<Compare
         let line = users.next_line(&actions);
         let applied = apply(&mut users.run, &line, audits(mix.seed, index));
         for (order, outcome) in line.orders.iter().zip(applied.iter().flatten()) {
-            if let (Order::Log(command), Outcome::Done(answer)) = (order, outcome) {
-                let answer = LogAnswer::from_body(answer.as_slice()).expect("the oracle has decoded it");
-                users.note_answer(command, &answer);
+            if let Outcome::Done(answer) = outcome
+                && is_about_logs(&order.command)
+            {
+                let answer = EventsAnswer::from_body(answer.as_slice()).expect("the oracle has decoded it");
+                users.note_answer(&order.command, &answer);
                 observe(&answer);
             }
         }
@@ -241,10 +243,7 @@ fn replay(mix: Mix, history: &[Line], describes: bool) -> Option<Violation> {
 
 fn describe(outcome: &Outcome) -> String {
     let Outcome::Done(answer) = outcome else { return "refused".to_owned() };
-    let base = EventsAnswer::from_body(answer.as_slice()).map(|answer| format!("{answer:?}"));
-    base.or_else(|_| ExtendedAnswer::from_body(answer.as_slice()).map(|answer| format!("{answer:?}")))
-        .or_else(|_| LogAnswer::from_body(answer.as_slice()).map(|answer| format!("{answer:?}")))
-        .unwrap_or_default()
+    EventsAnswer::from_body(answer.as_slice()).map(|answer| format!("{answer:?}")).unwrap_or_default()
 }
 
 /// Blanks the entries and commands that the failure does not need. The others keep their ops.
@@ -274,11 +273,11 @@ fn shrink(mix: Mix, violation: Violation, mut history: Vec<Line>) -> Violation {
 
 /// Returns a command without an effect.
 fn filler() -> Order {
-    Order::Base(EventsCommand::Forget { topic: String::new(), schedule: String::new() })
+    EventsCommand::Forget { topic: PartitionName::default(), schedule: String::new() }.into()
 }
 
 fn is_filler(line: &Line) -> bool {
-    matches!(&line.orders[..], [Order::Base(EventsCommand::Forget { topic, .. })] if topic.is_empty())
+    matches!(&line.orders[..], [Order { command: EventsCommand::Forget { topic, .. }, .. }] if topic.topic.is_empty())
 }
 
 /// Each command with its weight.

@@ -1,55 +1,51 @@
 //! The commands of native publishers, forwarders, restores and schedules.
 
 use chronon_core::events::{
-    DeadLetter, Declaration, Due, Ending, EventName, EventsCommand, EventsQuery, EventsView, Expires,
-    ExtendedCommand, Forwarded, GrantId, NameHash, NewEvent, PastEnd, PastName, RestoredEvent, Rule, Source,
+    DeadLetter, Declaration, Due, Ending, EventName, EventStatus, EventsCommand, EventsQuery, EventsView,
+    Expires, Forwarded, GrantId, NameHash, NewEvent, PastEnd, PastName, RestoredEvent, Rule, Source,
+    Succession,
 };
 use chronon_core::types::{Op, Timestamp};
 
 use super::Users;
-use super::run::Order;
 use super::samples::{MS, name, new_event};
 
 impl Users {
-    pub(super) fn publish(&mut self) -> Option<Order> {
+    pub(super) fn publish(&mut self) -> Option<EventsCommand> {
         let events = self.some(3, Self::event);
-        Some(Order::Base(EventsCommand::Publish { topic: self.topic.clone(), events }))
+        Some(EventsCommand::Publish { topic: self.topic.clone(), events })
     }
 
-    pub(super) fn replace(&mut self) -> Option<Order> {
+    pub(super) fn replace(&mut self) -> Option<EventsCommand> {
         let event = NewEvent { name: self.used_name()?, ..self.event() };
-        Some(Order::Extended(ExtendedCommand::Replace {
-            topic: self.topic.clone(),
-            event,
-            rearms: self.draw.coin(),
-        }))
+        Some(EventsCommand::Replace { topic: self.topic.clone(), event, rearms: self.draw.coin() })
     }
 
-    pub(super) fn cancel(&mut self) -> Option<Order> {
+    pub(super) fn cancel(&mut self) -> Option<EventsCommand> {
         let topic = self.topic.clone();
         let event = self.used_name()?;
         Some(if self.draw.coin() {
-            Order::Base(EventsCommand::Cancel { topic, event })
+            EventsCommand::CancelHolder { topic, event }
         } else {
-            Order::Extended(ExtendedCommand::Cancel { topic, event })
+            EventsCommand::Cancel { topic, event }
         })
     }
 
-    pub(super) fn reschedule(&mut self) -> Option<Order> {
+    pub(super) fn reschedule(&mut self) -> Option<EventsCommand> {
         let topic = self.topic.clone();
         let event = self.used_name()?;
         let due = self.due();
         if self.draw.coin() {
-            return Some(Order::Base(EventsCommand::Reschedule { topic, event, due }));
+            return Some(EventsCommand::RescheduleHolder { topic, event, due });
         }
         let question = EventsQuery::Event { topic: topic.clone(), event: event.clone() };
         let EventsView::Event(Some(view)) = self.run.ask(question) else { return None };
         let ttl_ms = self.pick(&[None, Some(100)]);
-        Some(Order::Extended(ExtendedCommand::Reschedule { topic, event, offset: view.offset, due, ttl_ms }))
+        Some(EventsCommand::Reschedule { topic, event, offset: view.offset, due, ttl_ms })
     }
 
     /// Forwards a new event, or a recent one by the same or a later delivery.
-    pub(super) fn forward(&mut self) -> Option<Order> {
+    pub(super) fn forward(&mut self) -> Option<EventsCommand> {
         self.source_seq += self.draw.below(2);
         let grant = GrantId { op: Op::new(self.draw.between(1, 3)), seq: self.source_seq };
         let id = format!("forwarded-{}", grant.seq);
@@ -57,46 +53,53 @@ impl Users {
         let events = vec![Forwarded { grant, event: new_event(&id, Due::In(grant.seq % 2 * 100), None) }];
         let source = Source { partition: 9, group: "relay".to_owned() };
         let topic = self.topic.clone();
-        Some(Order::Base(EventsCommand::Forward { topic, source, settled: GrantId::default(), events }))
+        Some(EventsCommand::Forward { topic, source, settled: GrantId::default(), events })
     }
 
-    pub(super) fn restore(&mut self) -> Option<Order> {
-        let events = self.some(2, Self::restored_event);
-        Some(Order::Base(EventsCommand::Restore { topic: self.topic.clone(), events }))
+    pub(super) fn restore(&mut self) -> Option<EventsCommand> {
+        let events = self.some(2, |users| (users.restored_event(), Vec::new()));
+        Some(EventsCommand::Restore { topic: self.topic.clone(), events })
     }
 
-    pub(super) fn remember(&mut self) -> Option<Order> {
+    pub(super) fn remember(&mut self) -> Option<EventsCommand> {
         let accepted_at = Timestamp::from_nanos((self.now_ms() as u64 - self.draw.below(200)) * MS);
         let end = self.pick(&[PastEnd::Settled, PastEnd::Cancelled, PastEnd::Expired]);
-        let names = vec![PastName { name: NameHash::of(&name(&self.message_id())), accepted_at, end }];
-        Some(Order::Base(EventsCommand::Remember { topic: self.topic.clone(), names }))
+        let past = PastName { name: NameHash::of(&name(&self.message_id())), accepted_at, end };
+        let names = vec![(past, EventStatus::Processed)];
+        Some(EventsCommand::Remember { topic: self.topic.clone(), names })
     }
 
     /// Plans the occurrences of the schedule if it asks for some, and otherwise may change it.
-    pub(super) fn plan(&mut self) -> Option<Order> {
+    pub(super) fn plan(&mut self) -> Option<EventsCommand> {
         let topic = self.topic.clone();
         let schedule = "s".to_owned();
-        let EventsView::Recurring(unplanned) = self.run.ask(EventsQuery::Unplanned) else { return None };
+        let EventsView::Recurring(unplanned) = self.run.ask(EventsQuery::AllUnplanned) else { return None };
         if let Some(row) = unplanned.first() {
             let first_ms = row.until_ms.max(self.now_ms() - 200) / 100 * 100 + 100;
             let occurrence = |ms: i64| new_event(&format!("s-{}", ms % 100_000_000), Due::At(ms), None);
             let events = vec![occurrence(first_ms), occurrence(first_ms + 100)];
             self.use_id(events[1].name.message_id.clone());
-            return Some(Order::Base(EventsCommand::Occur {
+            return Some(EventsCommand::Occur {
                 topic,
                 schedule,
                 revision: row.revision,
                 after_ms: row.until_ms,
                 until_ms: first_ms + 100,
                 events,
-            }));
+            });
         }
         let rule = Rule::Every { ms: 100 };
         let event = new_event("template", Due::In(0), None);
         Some(match self.draw.below(5) {
-            0 => Order::Base(EventsCommand::Forget { topic, schedule }),
-            1 => Order::Base(EventsCommand::Pause { topic, schedule, pauses: self.draw.coin() }),
-            2 => Order::Extended(ExtendedCommand::Recur { topic, schedule, rule, event, revision: None }),
+            0 => EventsCommand::Forget { topic, schedule },
+            1 => EventsCommand::Pause { topic, schedule, pauses: self.draw.coin() },
+            2 => EventsCommand::Recur {
+                topic,
+                schedule,
+                rule,
+                event,
+                succession: Succession::KeepsPause(None),
+            },
             _ => {
                 let EventsView::Recurring(rows) =
                     self.run.ask(EventsQuery::Recurring { topic: topic.clone() })
@@ -117,7 +120,7 @@ impl Users {
                     kept,
                     transfer: None,
                 };
-                Order::Extended(ExtendedCommand::Declare(declaration))
+                EventsCommand::Declare(declaration)
             }
         })
     }

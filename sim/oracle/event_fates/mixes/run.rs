@@ -2,8 +2,8 @@
 
 use chronon_core::builtin::BuiltinState;
 use chronon_core::events::{
-    AttemptReport, Encoding, Events, EventsCommand, EventsQuery, EventsState, EventsView, ExtendedCommand,
-    FieldTable, GroupView, JobOptions, LogCommand, LogId, OptionalFields,
+    Encoding, Events, EventsCommand, EventsQuery, EventsState, EventsView, FieldTable, GroupView, JobOptions,
+    LogId, OptionalFields,
 };
 use chronon_core::kernel::{ChrApplication, Cursor, Outcome, Schema};
 use chronon_core::types::{Blob, Entry};
@@ -13,18 +13,11 @@ use crate::oracle::event_fates::broken::Broken;
 use crate::oracle::event_fates::{Compared, Ledger, ask};
 use crate::workload::scripted::{Scripted, lone_group};
 
-/// A command of any family.
+/// A command with the options of each of its events, if they have any.
 #[derive(Clone, Debug)]
-pub(in super::super) enum Order {
-    Base(EventsCommand),
-    Extended(ExtendedCommand),
-    Log(LogCommand),
-    /// A command with the options of each of its events.
-    WithJobs(Box<Self>, Vec<JobOptions>),
-    /// A claim or an attach with the name of its worker.
-    Named(EventsCommand, &'static str),
-    /// Settlements with their reports.
-    Reported(ExtendedCommand, Vec<AttemptReport>),
+pub(in super::super) struct Order {
+    pub command: EventsCommand,
+    pub jobs: Vec<JobOptions>,
 }
 
 /// A log entry. Without commands, it is a wake-up.
@@ -126,7 +119,7 @@ impl Run {
         if line.orders.is_empty() || self.scripted.is_past(line.at_ns) {
             return (self.scripted.wake(line.at_ns), Vec::new());
         }
-        let bodies = line.orders.iter().map(|order| order.body(FieldTable::default())).collect();
+        let bodies = line.orders.iter().map(Order::body).collect();
         self.scripted.execute_all(line.at_ns, bodies)
     }
 
@@ -167,23 +160,20 @@ impl Run {
 }
 
 impl Order {
-    fn body(&self, mut fields: FieldTable) -> Blob {
-        let encoding = Encoding::default();
-        match self.clone() {
-            Self::Base(command) => encoding.encode_with(command, fields),
-            Self::Extended(command) => encoding.encode_with(command, fields),
-            Self::Log(command) => encoding.encode_with(command, fields),
-            Self::WithJobs(order, jobs) => {
-                for (item, job) in (0..).zip(jobs).filter(|(_, job)| *job != JobOptions::default()) {
-                    let mut row = Box::<OptionalFields>::default();
-                    row.job = Some(job);
-                    fields.push(item, row);
-                }
-                order.body(fields)
-            }
-            Self::Named(command, worker) => encoding.encode_for_worker(command, worker),
-            Self::Reported(command, reports) => encoding.encode_with_reports(command, reports),
+    fn body(&self) -> Blob {
+        let mut fields = FieldTable::default();
+        for (item, job) in (0..).zip(&self.jobs).filter(|(_, job)| **job != JobOptions::default()) {
+            let mut row = Box::<OptionalFields>::default();
+            row.job = Some(job.clone());
+            fields.push(item, row);
         }
+        Encoding::default().encode_with(self.command.clone(), fields)
+    }
+}
+
+impl From<EventsCommand> for Order {
+    fn from(command: EventsCommand) -> Self {
+        Self { command, jobs: Vec::new() }
     }
 }
 

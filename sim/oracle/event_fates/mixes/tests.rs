@@ -2,8 +2,8 @@
 
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{
-    AppendError, Due, EventsCommand, Expires, GroupOptions, JobOptions, LogAnswer, LogCommand, LogId, Mode,
-    Settled, StagedPart, Start, TopicConfig,
+    AppendError, Due, EventsAnswer, EventsCommand, Expires, GroupOptions, JobOptions, LogId, Mode, Settled,
+    StagedPart, Start, TopicConfig,
 };
 use chronon_core::types::Nanos;
 
@@ -38,7 +38,7 @@ fn the_oracle_accepts_the_mixes_with_jobs_and_checks_each_of_their_rules() {
 #[test]
 fn an_event_that_has_failed_before_the_first_job_is_not_taken_for_an_untried_one() {
     let events = |ids: [&str; 2]| ids.map(|id| new_event(id, Due::In(0), None)).into();
-    let publish = |ids| Order::Base(EventsCommand::Publish { topic: TOPIC.to_owned(), events: events(ids) });
+    let publish = |ids| Order::from(EventsCommand::Publish { topic: TOPIC.into(), events: events(ids) });
     let join = |credits| attach(Mode::Shared, credits);
     let mut entries = vec![vec![join(2), publish(["a", "b"])], vec![], vec![], vec![join(0)], vec![], vec![]];
     entries.extend([vec![with_second_in_a_flow(publish(["c", "d"]))], vec![join(1)], vec![], vec![], vec![]]);
@@ -49,9 +49,9 @@ fn an_event_that_has_failed_before_the_first_job_is_not_taken_for_an_untried_one
 #[test]
 fn an_event_in_another_flow_waits_for_an_expiring_one_of_its_key() {
     let events = vec![new_event("a", Due::In(0), Some(Expires::After(10))), new_event("b", Due::In(0), None)];
-    let part = StagedPart { log: LogId { topic: TOPIC.to_owned(), id: 1 }, events, acks: Vec::new() };
-    let stage = Order::Log(LogCommand::Stage { transaction: Some(1), parts: vec![part] });
-    let commit = Order::Log(LogCommand::Resolve { decisions: vec![(1, true)], floor: 1 });
+    let part = StagedPart { log: LogId { topic: TOPIC.into(), id: 1 }, events, acks: Vec::new() };
+    let stage = Order::from(EventsCommand::Stage { transaction: Some(1), parts: vec![part] });
+    let commit = Order::from(EventsCommand::Resolve { decisions: vec![(1, true)], floor: 1 });
     let join = || attach(Mode::Ordered, 3);
     judge(vec![vec![join(), with_second_in_a_flow(stage)], vec![commit, join()], vec![], vec![]]);
 }
@@ -76,9 +76,9 @@ fn judge_mixes_of(run_seed: u64) {
 
 /// Opens the topic, and has the oracle judge entries that are 40 ms apart.
 fn judge(entries: Vec<Vec<Order>>) {
-    let open = EventsCommand::Open { topic: TOPIC.to_owned(), config: TopicConfig::default(), id: 1 };
+    let open = EventsCommand::Open { topic: TOPIC.into(), config: TopicConfig::default(), id: 1 };
     let mut run = Run::new();
-    for (index, orders) in (1..).zip([vec![Order::Base(open)]].into_iter().chain(entries)) {
+    for (index, orders) in (1..).zip([vec![Order::from(open)]].into_iter().chain(entries)) {
         let line = Line { at_ns: index * 40 * MS, orders };
         super::apply(&mut run, &line, true)
             .unwrap_or_else(|violation| panic!("entry {index}: {}", violation.what));
@@ -95,25 +95,26 @@ fn attach(mode: Mode, credits: u32) -> Order {
         rest_max: Nanos::from_millis(30),
         filter: Vec::new(),
     };
-    Order::Base(EventsCommand::Attach {
-        topic: TOPIC.to_owned(),
+    Order::from(EventsCommand::Attach {
+        topic: TOPIC.into(),
         group: "g".to_owned(),
         options,
         insists: false,
         member: ANNE,
         credits,
         lease: Nanos::from_secs(60),
+        worker: None,
     })
 }
 
 fn with_second_in_a_flow(order: Order) -> Order {
     let mut in_flow = JobOptions::default();
     in_flow.flow = "x".to_owned();
-    Order::WithJobs(Box::new(order), vec![JobOptions::default(), in_flow])
+    Order { jobs: vec![JobOptions::default(), in_flow], ..order }
 }
 
 /// Names the cases that an answer shows, of [`CASES`] in all.
-fn cases(answer: &LogAnswer) -> Vec<&'static str> {
+fn cases(answer: &EventsAnswer) -> Vec<&'static str> {
     let appended = |result: &Result<Option<u64>, AppendError>| match result {
         Ok(Some(_)) => "batch ready",
         Ok(None) => "batch not ready",
@@ -125,16 +126,16 @@ fn cases(answer: &LogAnswer) -> Vec<&'static str> {
     };
     let staged = |ack: &Settled| if *ack == Settled::Done { "ack staged" } else { "ack stale" };
     match answer {
-        LogAnswer::Appended(results) => results.iter().map(appended).collect(),
-        LogAnswer::Staged(parts) => parts.iter().flat_map(|(_, acks)| acks).map(staged).collect(),
-        LogAnswer::TransactionOver => vec!["transaction over"],
-        LogAnswer::Sealed(true) => vec!["sealed"],
-        LogAnswer::Sealed(false) => vec!["sealed with a refusal"],
-        LogAnswer::Truncated(Some(_)) => vec!["truncated"],
-        LogAnswer::Truncated(None) => vec!["beyond the end"],
-        LogAnswer::Compacted(Some(_)) => vec!["compacted in part"],
-        LogAnswer::Compacted(None) => vec!["compacted"],
-        LogAnswer::Restored(_) => vec!["restored"],
+        EventsAnswer::Appended { results, .. } => results.iter().map(appended).collect(),
+        EventsAnswer::Staged(parts) => parts.iter().flat_map(|(_, acks)| acks).map(staged).collect(),
+        EventsAnswer::TransactionOver => vec!["transaction over"],
+        EventsAnswer::Sealed(true) => vec!["sealed"],
+        EventsAnswer::Sealed(false) => vec!["sealed with a refusal"],
+        EventsAnswer::Truncated(Some(_)) => vec!["truncated"],
+        EventsAnswer::Truncated(None) => vec!["beyond the end"],
+        EventsAnswer::Compacted(Some(_)) => vec!["compacted in part"],
+        EventsAnswer::Compacted(None) => vec!["compacted"],
+        EventsAnswer::Published(_) => vec!["restored"],
         _ => Vec::new(),
     }
 }

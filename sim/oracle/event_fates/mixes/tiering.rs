@@ -1,7 +1,7 @@
 //! Gives a mix a second execution whose rows move to disk. No reply, timer or query may differ (`ApplyPure`).
 
 use chronon_core::builtin::{Builtin, BuiltinQuery};
-use chronon_core::events::{EventsQuery, FateQuery, JobQuery, KeptFrom, LogId, LogRead};
+use chronon_core::events::{EventsQuery, KeptFrom, LogId, LogRead};
 use chronon_core::kernel::runs::Tuning;
 use chronon_core::kernel::{Executor, RunWriter};
 use chronon_core::types::{Entry, EntryHeader, GroupInit, Timestamp};
@@ -100,27 +100,27 @@ impl Tiering {
         let number = draw.tailed(20);
         let event = name(&format!("m{number}"));
         let recent = Timestamp::from_nanos(now.as_nanos() - draw.tailed(1000 * MS));
-        let fates = match draw.below(14) {
-            0 => FateQuery::Rows(EventsQuery::Kept { topic, group, from: KeptFrom::Seq(number) }),
-            1 => FateQuery::Rows(EventsQuery::Kept { topic, group, from: KeptFrom::Time(recent) }),
-            2 => FateQuery::Rows(EventsQuery::Dead { topic, group, from: 0 }),
-            3 => FateQuery::Named { topic, event },
-            4 => FateQuery::Cancelled { topic, offsets: (number..number + 10).collect() },
-            5 => FateQuery::Jobs(JobQuery::Outcome { topic, offset: number }),
-            6 => FateQuery::Jobs(JobQuery::Notices { after: 0 }),
-            7 => FateQuery::Jobs(JobQuery::Group { topic, group }),
+        let query = match draw.below(14) {
+            0 => EventsQuery::Kept { topic, group, from: KeptFrom::Seq(number) },
+            1 => EventsQuery::Kept { topic, group, from: KeptFrom::Time(recent) },
+            2 => EventsQuery::Dead { topic, group, from: 0 },
+            3 => EventsQuery::Named { topic, event },
+            4 => EventsQuery::Cancelled { topic, offsets: (number..number + 10).collect() },
+            5 => EventsQuery::Outcome { topic, offset: number },
+            6 => EventsQuery::Notices { after: 0 },
+            7 => EventsQuery::GroupJobs { topic, group },
             8 => {
                 let since_ms = draw.coin().then(|| (recent.as_nanos() / MS) as i64);
                 let read = LogRead { log: subject.log.clone(), from: number, since_ms, bytes_max: u32::MAX };
-                FateQuery::Logs { reads: vec![read], bytes_max: u32::MAX }
+                EventsQuery::Logs { reads: vec![read], bytes_max: u32::MAX }
             }
-            9 => return BuiltinQuery::Events(EventsQuery::Event { topic, event }),
-            10 => return BuiltinQuery::Events(EventsQuery::Scheduled { topic, after: None }),
-            11 => return BuiltinQuery::Events(EventsQuery::Past { topic, after: None }),
-            12 => return BuiltinQuery::Events(EventsQuery::Endings { topic, from: number }),
-            _ => return BuiltinQuery::Events(EventsQuery::Partition { topic }),
+            9 => EventsQuery::Event { topic, event },
+            10 => EventsQuery::Scheduled { topic, after: None },
+            11 => EventsQuery::Past { topic, after: None },
+            12 => EventsQuery::Endings { topic, from: number },
+            _ => EventsQuery::Partition { topic },
         };
-        BuiltinQuery::fates(&fates)
+        BuiltinQuery::events(query)
     }
 }
 

@@ -1,20 +1,18 @@
 //! The commands that change, shorten, split and delete the topic.
 
 use chronon_core::events::{
-    Carried, Due, EventsCommand, EventsQuery, EventsView, ExtendedCommand, Held, Holder, InheritedGroup,
-    KeyHalf, TopicConfig,
+    Carried, Due, EventsCommand, EventsQuery, EventsView, Held, Holder, InheritedGroup, KeyHalf, TopicConfig,
 };
 use chronon_core::model::Retention;
 use chronon_core::types::Timestamp;
 
 use super::Users;
 use super::jobs::Theme;
-use super::run::Order;
 use super::samples::new_event;
 
 impl Users {
     /// Creates the topic, or draws all of its limits anew. Each is narrow at times.
-    pub(super) fn configure(&mut self) -> Option<Order> {
+    pub(super) fn configure(&mut self) -> Option<EventsCommand> {
         let mut config = TopicConfig {
             revision: self.revision,
             payload_bytes_max: self.pick(&[10, 1000, 1000, 1000, 1000]),
@@ -30,37 +28,37 @@ impl Users {
             ..TopicConfig::default()
         };
         let retentions = [Retention::Queue(0), Retention::Queue(3), Retention::Log, Retention::Log];
-        config.set_retention(self.pick(&retentions));
+        config.retention = self.pick(&retentions);
         // Narrow limits would leave few events to take turns.
         if self.theme.is_some_and(|theme| theme != Theme::Everything) {
             config = TopicConfig {
                 revision: self.revision,
                 dead_max: config.dead_max,
-                kept_max: 3,
+                retention: Retention::Queue(3),
                 ..TopicConfig::default()
             };
         } else if self.is_full_log {
-            config.set_retention(Retention::Log);
+            config.retention = Retention::Log;
             config.retain_bytes = Some(self.pick(&[60, 150]));
             config.expires_unsettled = true;
         } else if self.theme.is_some() {
             config.retain_bytes = None;
         }
         self.revision += 1;
-        Some(Order::Base(EventsCommand::Open { topic: self.topic.clone(), config, id: self.topic_id }))
+        Some(EventsCommand::Open { topic: self.topic.clone(), config, id: self.topic_id })
     }
 
-    pub(super) fn retain(&mut self) -> Option<Order> {
-        Some(Order::Base(EventsCommand::Retain {
+    pub(super) fn retain(&mut self) -> Option<EventsCommand> {
+        Some(EventsCommand::Retain {
             topic: self.topic.clone(),
             age: self.one_in(3).then(|| self.span(&[200])),
             bytes: self.one_in(3).then_some(50),
             below: self.draw.coin().then(|| self.seq()),
-        }))
+        })
     }
 
     /// Frees the older half of the archive, as its compaction does.
-    pub(super) fn carry(&mut self) -> Option<Order> {
+    pub(super) fn carry(&mut self) -> Option<EventsCommand> {
         let below = self.run.scripted.executor.applied();
         let EventsView::Held { held, .. } = self.run.ask(EventsQuery::Held { below, after: None }) else {
             return None;
@@ -78,32 +76,27 @@ impl Users {
                 }
             }
         }
-        Some(Order::Base(EventsCommand::Carry {
-            topic: self.topic.clone(),
-            id: self.topic_id,
-            events,
-            ended,
-        }))
+        Some(EventsCommand::Carry { topic: self.topic.clone(), id: self.topic_id, events, ended })
     }
 
-    pub(super) fn split_or_delete(&mut self) -> Option<Order> {
+    pub(super) fn split_or_delete(&mut self) -> Option<EventsCommand> {
         let topic = self.topic.clone();
         let id = self.topic_id;
         Some(match self.draw.below(4) {
             0 => {
                 let half = KeyHalf { bit: self.draw.below(2) as u8, moves_keys: self.draw.coin() };
-                Order::Extended(ExtendedCommand::Fence { topic, id, half })
+                EventsCommand::Fence { topic, id, half }
             }
             1 => {
                 let group =
                     InheritedGroup { name: self.group(), options: self.options(), is_paused: self.one_in(4) };
-                Order::Extended(ExtendedCommand::Inherit { topic, id, groups: vec![group] })
+                EventsCommand::Inherit { topic, id, groups: vec![group] }
             }
             // The deletion of the previous topic arrives late.
-            2 => Order::Base(EventsCommand::Close { topic, id: id - 1 }),
+            2 => EventsCommand::Close { topic, id: id - 1 },
             _ => {
                 self.topic_id += 2;
-                Order::Base(EventsCommand::Close { topic, id })
+                EventsCommand::Close { topic, id }
             }
         })
     }

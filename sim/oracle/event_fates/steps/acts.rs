@@ -1,10 +1,10 @@
 //! The parts of a log entry that concern one topic.
 
-use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, JobAnswer, JobCommand, StagedAck};
+use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, StagedAck};
 
 use crate::oracle::event_fates::arrivals::Arrival;
 
-/// A base command, with its result.
+/// A command, with its result.
 pub(in crate::oracle::event_fates) type Said = (EventsCommand, Result<EventsAnswer, EventsError>);
 
 #[derive(Clone)]
@@ -12,7 +12,7 @@ pub(in crate::oracle::event_fates) enum Act {
     Said(Box<Said>),
     /// One step of a command about logs or transactions.
     Log(Vec<Effect>),
-    Job(Box<(JobCommand, JobAnswer)>),
+    Job(Box<(EventsCommand, EventsAnswer)>),
 }
 
 /// A change that a command about logs or transactions must make.
@@ -68,7 +68,7 @@ impl Act {
         }
     }
 
-    pub(super) fn job(&self) -> Option<&(JobCommand, JobAnswer)> {
+    pub(super) fn job(&self) -> Option<&(EventsCommand, EventsAnswer)> {
         if let Self::Job(job) = self { Some(job) } else { None }
     }
 
@@ -89,18 +89,18 @@ impl Act {
                 C::Publish { .. }
                     | C::Forward { .. }
                     | C::Occur { .. }
-                    | C::Cancel { .. }
-                    | C::Reschedule { .. }
+                    | C::CancelHolder { .. }
+                    | C::RescheduleHolder { .. }
                     | C::Attach { .. }
                     | C::Claim { .. }
                     | C::Settle { .. }
             ),
             Self::Job(job) => matches!(
                 job.0,
-                JobCommand::Noticed(_)
-                    | JobCommand::NoticePause { .. }
-                    | JobCommand::RestoreNotices(_)
-                    | JobCommand::RestoreResults(_)
+                EventsCommand::Noticed { .. }
+                    | EventsCommand::NoticePause { .. }
+                    | EventsCommand::RestoreNotices { .. }
+                    | EventsCommand::RestoreResults { .. }
             ),
             Self::Log(effects) => !effects.iter().any(|effect| {
                 matches!(

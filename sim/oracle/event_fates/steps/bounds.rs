@@ -78,7 +78,7 @@ fn check_compaction(
     after: &Picture,
 ) -> Result<(), Broken> {
     use DeliveryState as D;
-    let is_log = before.view.config.retention() == Retention::Log;
+    let is_log = before.view.config.retention == Retention::Log;
     let protects = |group: &GroupView| !is_log || group.options.mode != Mode::Kafka;
     for (index, row) in before.rows.iter().enumerate().filter(|(_, row)| obsolete.contains(&row.seq)) {
         let states: Vec<&D> = before.states.iter().filter_map(|states| states.get(index)).collect();

@@ -6,7 +6,7 @@ use chronon_core::events::{
     KEY_BYTES_MAX, KeptView, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, Mode, NewEvent, PastName, Published,
     Refusal, TopicConfig, ordering_hash,
 };
-use chronon_core::model::{Feature, PublishOutcome, Rejection, Retention};
+use chronon_core::model::{Feature, PartitionName, Retention};
 use chronon_core::types::Nanos;
 
 use super::Ask;
@@ -69,7 +69,7 @@ impl Limits {
                 continue;
             }
             // `fences.rs` checks these.
-            if PublishOutcome::from(result) == PublishOutcome::KeyMoved
+            if *result == Published::KeyMoved
                 && matches!(said.0, EventsCommand::Publish { .. } | EventsCommand::Forward { .. })
             {
                 continue;
@@ -83,8 +83,13 @@ impl Limits {
                 Published::Accepted { due_ms: told, .. } => {
                     refusal.is_none() && is_full != Some(true) && *told == due_ms
                 }
-                Published::Refused(Refusal::TooManyPending { .. }) => waits && is_full != Some(false),
-                Published::Duplicate { .. } | Published::Refused(Refusal::TooManyIds { .. }) => true,
+                Published::Refused(Refusal::TooManyPending { .. } | Refusal::TooManyStaged) => {
+                    waits && is_full != Some(false)
+                }
+                // `logs` checks the ids that transactions hold.
+                Published::Duplicate { .. }
+                | Published::Refused(Refusal::TooManyIds { .. } | Refusal::IdInTransaction) => true,
+                Published::KeyMoved => false,
                 Published::Refused(Refusal::NameTooLong { .. }) => {
                     matches!(refusal, Some(Refusal::NameTooLong { .. }))
                 }
@@ -189,8 +194,9 @@ impl Limits {
             );
             let is_oldest = change.acts.len() > 1
                 || ended.clone().all(|other| other.seq > row.seq || !is_ended(before, other));
-            let is_surplus =
-                ended.clone().count() as u64 >= config.kept_max && is_oldest && !is_held(row, change);
+            let is_surplus = ended.clone().count() as u64 >= config.retention.number()
+                && is_oldest
+                && !is_held(row, change);
             if !(is_ordered || is_surplus || is_obsolete || is_stale(row) || is_big(config.retain_bytes)) {
                 let what = format!(
                     "expected event {} (ready at {}) to be retained, but it was removed at time {now}, leaving {} finished events and {kept_bytes} bytes under {config:?}",
@@ -244,7 +250,7 @@ fn check_kept(before: &Picture, change: &Change<'_>) -> Result<(), Broken> {
     }
     let mut ended = after.rows.iter().filter(|row| row.ended);
     let is_big = config.retain_bytes.is_some_and(|most| after.view.kept_bytes > most);
-    let surplus = ended.clone().nth(config.kept_max as usize);
+    let surplus = ended.clone().nth(config.retention.number() as usize);
     let surplus = surplus.filter(|_| ended.clone().next().is_some_and(|oldest| !is_held(oldest, change)));
     let oldest = if is_first_unprotected(change) { after.rows.first() } else { ended.next() };
     let exceeds = |row: &&KeptView| is_big || row.seq < change.floor || has_aged(row, change);
@@ -262,7 +268,7 @@ fn check_kept(before: &Picture, change: &Change<'_>) -> Result<(), Broken> {
 
 /// Checks that retention removes no event of a log while an older one could go.
 fn check_oldest_first(before: &Picture, change: &Change<'_>) -> Result<(), Broken> {
-    let is_log = change.config.retention() == Retention::Log;
+    let is_log = change.config.retention == Retention::Log;
     let compacts = change.effects().any(|effect| matches!(effect, Effect::Compacted { .. }))
         || change.said().any(|(command, _)| matches!(command, EventsCommand::Carry { .. }));
     let first = change.after.rows.first().filter(|_| is_log && !compacts && is_first_unprotected(change));
@@ -283,7 +289,7 @@ fn is_held(row: &KeptView, change: &Change<'_>) -> bool {
 
 /// Returns true if retention may remove the first event even if it is not settled.
 fn is_first_unprotected(change: &Change<'_>) -> bool {
-    let is_log = change.config.retention() == Retention::Log;
+    let is_log = change.config.retention == Retention::Log;
     let mut groups = change.after.view.groups.iter().zip(&change.after.states);
     let lets_go = |(group, states): (&GroupView, &Vec<DeliveryState>)| {
         states.first() == Some(&DeliveryState::Skipped) || is_log && group.options.mode == Mode::Kafka
@@ -301,9 +307,8 @@ fn check_ids(before: &Picture, change: &Change<'_>, compared: &mut Compared) -> 
     let config = change.config;
     let step = change.step;
     let ids = (before.view.ids, change.after.view.ids);
-    let is_refused = results
-        .iter()
-        .any(|result| matches!(result.into(), PublishOutcome::Refused(Rejection::TooManyIds(_))));
+    let is_refused =
+        results.iter().any(|result| matches!(result, Published::Refused(Refusal::TooManyIds { .. })));
     let limit =
         |scheduled: u64| config.dedup_ids_max.saturating_add(if config.strict { 0 } else { scheduled });
     let is_crowded = ids.0 + events.len() as u64 > limit(before.view.scheduled);
@@ -349,9 +354,9 @@ fn check_ids(before: &Picture, change: &Change<'_>, compared: &mut Compared) -> 
     Err(Broken::new("RetentionHolds", what))
 }
 
-fn past(topic: &str, ask: Ask<'_>) -> Vec<(u64, PastName)> {
-    match ask(EventsQuery::Past { topic: topic.to_owned(), after: None }) {
-        EventsView::Past(ids) => ids,
+fn past(topic: &PartitionName, ask: Ask<'_>) -> Vec<(u64, PastName)> {
+    match ask(EventsQuery::Past { topic: topic.clone(), after: None }) {
+        EventsView::Past { rows, .. } => rows,
         _ => Vec::new(),
     }
 }
@@ -413,7 +418,7 @@ fn meta_bytes(event: &NewEvent) -> usize {
 fn has_aged(row: &KeptView, change: &Change<'_>) -> bool {
     let now = change.step.now;
     let timestamp =
-        change.history().timestamps.get(&row.offset).filter(|_| change.config.retention() == Retention::Log);
+        change.history().timestamps.get(&row.offset).filter(|_| change.config.retention == Retention::Log);
     match change.config.retain_age.zip(timestamp) {
         Some((age, timestamp)) => {
             timestamp.saturating_add(age.as_nanos()) <= now
@@ -451,7 +456,7 @@ mod tests {
             meta: Vec::new(),
             allow_duplicate: false,
         };
-        let command = EventsCommand::Publish { topic: "orders".to_owned(), events: vec![event] };
+        let command = EventsCommand::Publish { topic: "orders".into(), events: vec![event] };
         let said = (command, Ok(EventsAnswer::Published(vec![result])));
         let config = TopicConfig { pending_max: 2, ..TopicConfig::default() };
         Limits::default().command(&said, (&config, Some(scheduled)), 0, &mut Compared::default()).is_ok()

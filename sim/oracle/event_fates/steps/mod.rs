@@ -13,21 +13,19 @@ mod picture;
 pub(super) mod ranges;
 mod turns;
 
-use chronon_core::builtin::BuiltinError;
-use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
-    EventsCommand, EventsQuery, EventsView, ExtendedAnswer, ExtendedCommand, LogId, TopicConfig,
+    EventsCommand, EventsQuery, EventsView, LogId, SettleNotes, Succession, TopicConfig,
 };
-use chronon_core::kernel::Outcome;
+use chronon_core::model::PartitionName;
 use chronon_core::types::Timestamp;
 
 use super::Compared;
 use super::broken::Broken;
+use crate::oracle::decode::events::{is_about_jobs, partition_of};
 use crate::oracle::time_step::StepBack;
-use crate::workload::extended::as_base;
-use acts::Said;
-pub(super) use acts::{Act, Effect};
+use crate::workload::variants::elementary;
+pub(super) use acts::{Act, Effect, Said};
 use bounds::Bounds;
 use deliveries::Group;
 use jobs::Notices;
@@ -39,11 +37,11 @@ pub(super) use picture::Step;
 /// The step-by-step model of all topics in one partition.
 #[derive(Clone, Default)]
 pub(super) struct Steps {
-    topics: SortedMap<String, Topic>,
+    topics: SortedMap<PartitionName, Topic>,
     /// The commands of the current entry, by topic.
-    acts: SortedMap<String, Vec<Act>>,
+    acts: SortedMap<PartitionName, Vec<Act>>,
     /// The sizes of optional fields that the current entry accepted, by topic and offset.
-    field_bytes: SortedMap<String, SortedMap<u64, u64>>,
+    field_bytes: SortedMap<PartitionName, SortedMap<u64, u64>>,
     /// True once an entry had more timers than it may fire. The model cannot tell which did.
     is_blind: bool,
 }
@@ -66,34 +64,23 @@ struct Topic {
 
 impl Steps {
     /// Records a command of the current entry.
-    pub(super) fn command(&mut self, body: &[u8], field_sizes: &[(usize, u64)], outcome: &Outcome) {
-        let said: Vec<Said> = match (ExtendedCommand::read(body), outcome) {
-            (Some(Ok(ExtendedCommand::Job { topic, command })), Outcome::Done(answer)) => {
-                if let Ok(ExtendedAnswer::Job(answer)) = codec::decode(answer.as_slice()) {
-                    self.record(vec![(topic, Act::Job(Box::new((command, answer))))], &[]);
-                }
-                return;
+    pub(super) fn command(&mut self, (mut command, result): Said, field_sizes: &[(usize, u64)]) {
+        let topic = partition_of(&mut command);
+        let said = |command, result| Act::Said(Box::new((command, result)));
+        let acts = match result {
+            Ok(answer) if is_about_jobs(&command) => vec![Act::Job(Box::new((command, answer)))],
+            Ok(answer) => {
+                let steps = elementary(command, answer).into_iter();
+                steps.map(|(command, answer)| said(command, Ok(answer))).collect()
             }
-            (Some(Ok(command)), Outcome::Done(answer)) => {
-                let base = codec::decode(answer.as_slice()).map(|answer| as_base(command, answer));
-                base.into_iter().flatten().map(|(command, answer)| (command, Ok(answer))).collect()
-            }
-            (None, Outcome::Done(answer)) => {
-                let answer = codec::decode(answer.as_slice()).ok().map(Ok);
-                codec::decode(body).ok().zip(answer).into_iter().collect()
-            }
-            (None, Outcome::Refused(why)) => match (codec::decode(body), codec::decode(why.as_slice())) {
-                (Ok(command), Ok(BuiltinError::Events(why))) => vec![(command, Err(why))],
-                _ => Vec::new(),
-            },
-            _ => Vec::new(),
+            Err(error) if is_refusal_judged(&command) => vec![said(command, Err(error))],
+            Err(_) => Vec::new(),
         };
-        let acts = said.into_iter().map(|said| (topic_of(&said.0).clone(), Act::Said(Box::new(said))));
-        self.record(acts.collect(), field_sizes);
+        self.record(acts.into_iter().map(|act| (topic.clone(), act)).collect(), field_sizes);
     }
 
     /// Records the effects of a command of the current entry, by topic.
-    pub(super) fn record(&mut self, acts: Vec<(String, Act)>, field_sizes: &[(usize, u64)]) {
+    pub(super) fn record(&mut self, acts: Vec<(PartitionName, Act)>, field_sizes: &[(usize, u64)]) {
         for (topic, act) in acts {
             for (item, bytes) in field_sizes {
                 if let Some(offset) = act.said().and_then(|said| limits::accepted_offset(said, *item)) {
@@ -105,7 +92,7 @@ impl Steps {
     }
 
     /// Returns the number of message ids of each topic.
-    pub(super) fn ids(&self) -> impl Iterator<Item = (&String, u64)> {
+    pub(super) fn ids(&self) -> impl Iterator<Item = (&PartitionName, u64)> {
         self.topics.iter().filter_map(|(name, topic)| Some((name, topic.before.as_ref()?.view.ids)))
     }
 
@@ -134,13 +121,13 @@ impl Steps {
     }
 
     /// Creates and deletes a topic. Returns the commands that concern its last generation.
-    fn open_and_close<'a>(&mut self, name: &str, acts: &'a [Act]) -> &'a [Act] {
+    fn open_and_close<'a>(&mut self, name: &PartitionName, acts: &'a [Act]) -> &'a [Act] {
         let mut from = 0;
         for (index, act) in acts.iter().enumerate() {
             match act.said() {
                 Some((EventsCommand::Open { config, id, .. }, Ok(_))) if !self.topics.contains_key(name) => {
                     let topic = Topic { id: *id, config: config.clone(), ..Topic::default() };
-                    self.topics.insert(name.to_owned(), topic);
+                    self.topics.insert(name.clone(), topic);
                     from = index;
                 }
                 Some((EventsCommand::Close { id, .. }, Ok(_))) => {
@@ -166,7 +153,7 @@ impl Steps {
 impl Topic {
     fn check(
         &mut self,
-        name: &str,
+        name: &PartitionName,
         acts: &[Act],
         (previous, after): (Option<&Picture>, &Picture),
         step: &Step<'_>,
@@ -238,38 +225,24 @@ impl Topic {
         self.check_jobs(&change, compared)?;
         self.limits.check(&change, compared)?;
         let Some(bounds) = &mut self.bounds else { return Ok(()) };
-        bounds.check((step.log_start)(LogId { topic: name.to_owned(), id: self.id }), &change, compared)
+        bounds.check((step.log_start)(LogId { topic: name.clone(), id: self.id }), &change, compared)
     }
 }
 
-pub(super) fn topic_of(command: &EventsCommand) -> &String {
+/// Returns true for an elementary command without the options whose ranges and conditions the model lacks.
+fn is_refusal_judged(command: &EventsCommand) -> bool {
     use EventsCommand as C;
     match command {
-        C::Open { topic, .. }
-        | C::Publish { topic, .. }
-        | C::Cancel { topic, .. }
-        | C::Reschedule { topic, .. }
-        | C::Recur { topic, .. }
-        | C::Occur { topic, .. }
-        | C::Pause { topic, .. }
-        | C::Forget { topic, .. }
-        | C::MakeGroup { topic, .. }
-        | C::Attach { topic, .. }
-        | C::Claim { topic, .. }
-        | C::Settle { topic, .. }
-        | C::Detach { topic, .. }
-        | C::Redrive { topic, .. }
-        | C::Retain { topic, .. }
-        | C::Discard { topic, .. }
-        | C::PauseGroup { topic, .. }
-        | C::Seek { topic, .. }
-        | C::AlterGroup { topic, .. }
-        | C::DeleteGroup { topic, .. }
-        | C::Close { topic, .. }
-        | C::Restore { topic, .. }
-        | C::Forward { topic, .. }
-        | C::Remember { topic, .. }
-        | C::Carry { topic, .. } => topic,
+        C::Settle { notes, .. } => *notes == SettleNotes::default(),
+        C::Recur { succession, .. } => *succession == Succession::Resumes,
+        C::Cancel { .. }
+        | C::Reschedule { .. }
+        | C::Replace { .. }
+        | C::Declare(_)
+        | C::Inherit { .. }
+        | C::Fence { .. }
+        | C::NoteStale { .. } => false,
+        _ => !is_about_jobs(command),
     }
 }
 

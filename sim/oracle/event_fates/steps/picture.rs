@@ -2,10 +2,10 @@
 
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::events::{
-    DeliveryState, EventsQuery, EventsView, JobQuery, JobView, KeptFrom, KeptView, LogId, PartitionView,
-    Start, TopicConfig,
+    DeliveryState, EventsQuery, EventsView, KeptFrom, KeptView, LogId, PartitionView, Start, TopicConfig,
 };
 use chronon_core::kernel::Schema;
+use chronon_core::model::PartitionName;
 use chronon_core::types::Op;
 
 use super::Ask;
@@ -32,15 +32,14 @@ pub(in crate::oracle::event_fates) struct Step<'a> {
     pub is_ready: &'a dyn Fn(EventsQuery) -> bool,
     /// Returns the start of a log after the entry.
     pub log_start: &'a dyn Fn(LogId) -> u64,
-    /// Asks the state after the entry about jobs.
-    pub ask_jobs: &'a dyn Fn(JobQuery) -> Option<JobView>,
+
     /// The history of each topic, with the entry.
-    pub topics: &'a SortedMap<String, Topic>,
+    pub topics: &'a SortedMap<PartitionName, Topic>,
 }
 
 /// The effect of one entry on one topic.
 pub(super) struct Change<'a> {
-    pub topic: &'a str,
+    pub topic: &'a PartitionName,
     /// The configuration that the commands asked for.
     pub config: &'a TopicConfig,
     /// The highest position below which the log was truncated.
@@ -89,13 +88,14 @@ impl Change<'_> {
 
 impl Picture {
     /// Returns `None` if the topic does not exist, which the audits report.
-    pub(super) fn take(topic: &str, step: &Step<'_>) -> Option<Self> {
+    pub(super) fn take(topic: &PartitionName, step: &Step<'_>) -> Option<Self> {
         let ask = step.ask;
-        let EventsView::Partition(view) = ask(EventsQuery::Partition { topic: topic.to_owned() }) else {
+        let EventsView::Partition(view) = ask(EventsQuery::Partition { topic: topic.clone() }) else {
             return None;
         };
         let list = |group: &str| {
-            let (topic, group) = (topic.to_owned(), group.to_owned());
+            let topic = topic.clone();
+            let group = group.to_owned();
             match ask(EventsQuery::Kept { topic, group, from: KeptFrom::Seq(0) }) {
                 EventsView::Kept { rows, .. } => rows,
                 _ => Vec::new(),

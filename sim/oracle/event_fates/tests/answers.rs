@@ -1,12 +1,13 @@
 //! Tests that a reply must match the log's outcome for some copy of the request.
 
+use bytes::Bytes;
 use chronon_core::builtin::Builtin;
 use chronon_core::codec;
 use chronon_core::events::{Due, EventsCommand, TopicConfig};
-use chronon_core::kernel::{Batch, Command, Executor, Outcome};
+use chronon_core::kernel::{Batch, Command, Executor, Outcome, Schema};
 use chronon_core::node::{Answer, Limits, Timeouts};
 use chronon_core::types::{
-    Blob, ClientId, ClusterId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, NoMarks, NodeId, Op,
+    ClientId, ClusterId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, NoMarks, NodeId, Op,
     RequestNumber, SessionId, View,
 };
 
@@ -55,8 +56,12 @@ impl Log {
     fn commits(&mut self, commands: &[&Command]) -> Vec<(Op, Outcome)> {
         let mut batch = Batch::default();
         commands.iter().for_each(|command| batch.push(command));
+        self.applies(EntryKind::Commands, batch.finish())
+    }
+
+    fn applies(&mut self, kind: EntryKind, payload: Bytes) -> Vec<(Op, Outcome)> {
         let time = self.last.timestamp().next();
-        let entry = Entry::next(&self.last, EntryKind::Commands, View::new(1), time, batch.finish());
+        let entry = Entry::next(&self.last, kind, View::new(1), time, payload);
         self.last = *entry.header();
         let mut executed = Vec::new();
         self.executor.apply(&entry, &mut executed, &mut NoMarks).expect("nothing panics");
@@ -75,7 +80,7 @@ fn command(number: u64, body: &EventsCommand) -> Command {
         client: ClientId::new(1),
         session: SessionId::new(1),
         number: RequestNumber::new(number),
-        body: Blob::from(codec::encode(body)),
+        body: body.body(),
     }
 }
 
@@ -83,6 +88,7 @@ fn command(number: u64, body: &EventsCommand) -> Command {
 fn a_duplicate_request_executes_once_and_either_reply_is_accepted() {
     let mut log = Log::new();
     log.commits(&[&Command::register(ClientId::new(1))]);
+    log.applies(EntryKind::Activation, codec::encode(&Schema(3)).into());
     let open = command(1, &EventsCommand::Open { topic: topic(), config: TopicConfig::default(), id: 1 });
     log.commits(&[&open]);
     let events = vec![new_event("a", Due::In(0), None)];

@@ -2,7 +2,8 @@
 //! their events.
 
 use chronon_core::events::{
-    Due, Ending, EventsAnswer, EventsCommand, Mode, NameHash, PastEnd, PastName, Published, RestoredEvent,
+    Due, Ending, EventStatus, EventsAnswer, EventsCommand, Mode, NameHash, PastEnd, PastName, Published,
+    RestoredEvent,
 };
 use chronon_core::types::Timestamp;
 
@@ -12,10 +13,9 @@ use super::{ANNE, MS, Script, group, name, new_event, topic};
 fn a_restored_event_is_not_delivered_to_a_group_that_finished_it() {
     let restored = |due, due_ms| {
         let mut script = Script::new(Mode::Shared);
-        let events = vec![RestoredEvent {
-            event: new_event("a", due, None),
-            endings: vec![ending(&group()), ending("h")],
-        }];
+        let restored =
+            RestoredEvent { event: new_event("a", due, None), endings: vec![ending(&group()), ending("h")] };
+        let events = vec![(restored, Vec::new())];
         let accepted = EventsAnswer::Published(vec![Published::Accepted { offset: 0, due_ms }]);
         assert_eq!(script.does(EventsCommand::Restore { topic: topic(), events }, accepted), None);
         script
@@ -25,7 +25,7 @@ fn a_restored_event_is_not_delivered_to_a_group_that_finished_it() {
     assert_eq!(restored(Due::In(0), due_ms).grants(ANNE, (0, 0), 1), Some("TerminalStays"));
     // A restored event that is still scheduled is unsettled, even if it is then made due at once.
     let mut script = restored(Due::At(due_ms + 5000), due_ms + 5000);
-    let put_off = EventsCommand::Reschedule { topic: topic(), event: name("a"), due: Due::At(due_ms) };
+    let put_off = EventsCommand::RescheduleHolder { topic: topic(), event: name("a"), due: Due::At(due_ms) };
     assert_eq!(script.does(put_off, EventsAnswer::Rescheduled { offset: 0, due_ms }), None);
     assert_eq!(script.grants(ANNE, (0, 0), 1), None);
 }
@@ -43,7 +43,8 @@ fn a_restored_message_id_stays_reserved_for_its_window() {
             accepted_at: Timestamp::from_nanos(script.ms * MS),
             end: PastEnd::Settled,
         };
-        let remember = EventsCommand::Remember { topic: topic(), names: vec![past] };
+        let remember =
+            EventsCommand::Remember { topic: topic(), names: vec![(past, EventStatus::Processed)] };
         let broken = script.does(remember, EventsAnswer::Remembered(vec![taken]));
         (script, broken)
     };

@@ -33,6 +33,7 @@ fn nobody_is_granted_more_than_it_claimed() {
             member: carl,
             count,
             lease,
+            worker: None,
         };
         script.does(claim, EventsAnswer::Claimed { options, granted })
     };

@@ -1,8 +1,8 @@
 //! Tests both sides of the rule for late acknowledgements.
 
 use chronon_core::events::{
-    Deliveries, DeliveryState, Disposition, EventsAnswer, EventsCommand, GrantId, MemberId, Mode, Settled,
-    Settlement,
+    Deliveries, DeliveryState, Disposition, EventsAnswer, EventsCommand, GrantId, MemberId, Mode,
+    SettleNotes, Settled, Settlement,
 };
 use chronon_core::types::{Op, Timestamp};
 
@@ -30,7 +30,14 @@ fn refuses(script: &mut Script, settlement: Settlement) {
     let topic = topic();
     let group = group();
     let settlements = vec![settlement];
-    let settle = EventsCommand::Settle { topic, group, member: ANNE, settlements, after: None };
+    let settle = EventsCommand::Settle {
+        topic,
+        group,
+        member: ANNE,
+        settlements,
+        after: None,
+        notes: SettleNotes::default(),
+    };
     let results = vec![Settled::Stale { why: String::new() }];
     let granted = Deliveries::default();
     let answer = EventsAnswer::Settled { results, granted, floor: 0, in_hand: GrantId::default() };

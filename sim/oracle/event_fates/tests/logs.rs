@@ -1,30 +1,28 @@
 //! Tests that a doctored answer or state of a log or a transaction is reported, and that rare correct
 //! histories are not.
 
-use chronon_core::codec;
 use chronon_core::events::{
-    AppendError, Disposition, Due, EventsCommand, EventsQuery, EventsView, GrantId, GroupChange,
-    GroupOptions, KeptFrom, LogAnswer, LogCommand, LogId, MarkedRecord, Mode, ProducerSequence, Published,
-    RecordBatch, Settled, Settlement, StagedAck, StagedPart, Start, TopicConfig,
+    AppendError, Disposition, Due, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId,
+    GroupChange, GroupOptions, KeptFrom, LogId, MarkedRecord, Mode, ProducerSequence, Published, RecordBatch,
+    SettleNotes, Settled, Settlement, StagedAck, StagedPart, Start, TopicConfig,
 };
-use chronon_core::kernel::Outcome;
 use chronon_core::model::Retention;
 use chronon_core::types::{Nanos, Op};
 
-use super::super::mixes::run::{Line, Order, Run};
+use super::super::mixes::run::{Line, Run};
 use super::super::mixes::samples::batch;
 use super::{ANNE, MS, group, name_of, new_event, options, topic};
 use crate::oracle::event_fates::logs::Logged;
 
 /// Returns the entries that open a topic and then execute `history`, one command in each millisecond.
-fn lines(history: &[Order]) -> Vec<Line> {
-    let open = Order::Base(EventsCommand::Open { topic: topic(), config: TopicConfig::default(), id: 1 });
+fn lines(history: &[EventsCommand]) -> Vec<Line> {
+    let open = EventsCommand::Open { topic: topic(), config: TopicConfig::default(), id: 1 };
     let orders = [open].into_iter().chain(history.iter().cloned());
-    (1..).zip(orders).map(|(ms, order)| Line { at_ns: ms * MS, orders: vec![order] }).collect()
+    (1..).zip(orders).map(|(ms, order)| Line { at_ns: ms * MS, orders: vec![order.into()] }).collect()
 }
 
 /// Runs a history, which the oracle must accept.
-fn accepted(history: &[Order]) -> Run {
+fn accepted(history: &[EventsCommand]) -> Run {
     let mut run = Run::new();
     for line in lines(history) {
         let (entry, _) = run.execute(&line);
@@ -35,17 +33,19 @@ fn accepted(history: &[Order]) -> Run {
 }
 
 /// Returns the invariant that breaks if `command` gets this answer after `history`.
-fn broken_by_answer(history: &[Order], command: Order, answer: &LogAnswer) -> Option<&'static str> {
-    let Order::Log(command) = command else { panic!("{command:?} is not about logs") };
+fn broken_by_answer(
+    history: &[EventsCommand],
+    command: EventsCommand,
+    answer: &EventsAnswer,
+) -> Option<&'static str> {
     let mut run = accepted(history);
-    let outcome = &Outcome::Done(codec::encode(answer).into());
-    let logged =
-        Logged { index: 1, command: &command, field_sizes: &[], outcome, holder_after: &|_, _| None };
+    let result = &Ok(answer.clone());
+    let logged = Logged { index: 1, command: &command, field_sizes: &[], result, holder_after: &|_, _| None };
     name_of(run.ledger.model.log_command(&logged, &mut run.compared).map(drop))
 }
 
 /// Returns the invariant that breaks if the state after `history` is as if its last command had been `instead`.
-fn broken_by_state(history: &[Order], instead: Order) -> Option<&'static str> {
+fn broken_by_state(history: &[EventsCommand], instead: EventsCommand) -> Option<&'static str> {
     let mut told = accepted(history);
     let mut real = accepted(&[&history[..history.len() - 1], &[instead]].concat());
     told.ledger.executor = real.scripted.executor.clone();
@@ -57,37 +57,37 @@ fn log() -> LogId {
     LogId { topic: topic(), id: 1 }
 }
 
-fn append(transaction: Option<u64>, batch: RecordBatch) -> Order {
-    Order::Log(LogCommand::Append { log: log(), transaction, batches: vec![batch] })
+fn append(transaction: Option<u64>, batch: RecordBatch) -> EventsCommand {
+    EventsCommand::Append { log: log(), transaction, batches: vec![batch], changes: Vec::new() }
 }
 
 /// Appends two values of the key `a`, a tombstone of `b`, and a value of `c`.
-fn table() -> Order {
+fn table() -> EventsCommand {
     append(None, batch(&[("a", Some("1")), ("a", Some("2")), ("b", None), ("c", Some("3"))]))
 }
 
-fn produce(epoch: i16, first: i32) -> Order {
+fn produce(epoch: i16, first: i32) -> EventsCommand {
     append(
         None,
         RecordBatch { producer: Some(ProducerSequence { id: 7, epoch, first }), ..batch(&[("a", None)]) },
     )
 }
 
-fn named(transaction: Option<u64>) -> Order {
+fn named(transaction: Option<u64>) -> EventsCommand {
     let marked = vec![MarkedRecord { index: 0, due: None, message_id: Some("x".to_owned()) }];
     append(transaction, RecordBatch { marked, ..batch(&[("a", None)]) })
 }
 
-fn stage_event(transaction: Option<u64>) -> Order {
+fn stage_event(transaction: Option<u64>) -> EventsCommand {
     let parts =
         vec![StagedPart { log: log(), events: vec![new_event("x", Due::At(1), None)], acks: Vec::new() }];
-    Order::Log(LogCommand::Stage { transaction, parts })
+    EventsCommand::Stage { transaction, parts }
 }
 
-fn attach(start: Start) -> Order {
+fn attach(start: Start) -> EventsCommand {
     let options = GroupOptions { start, ..options(Mode::Shared) };
     let lease = Nanos::from_secs(10);
-    Order::Base(EventsCommand::Attach {
+    EventsCommand::Attach {
         topic: topic(),
         group: group(),
         options,
@@ -95,51 +95,53 @@ fn attach(start: Start) -> Order {
         member: ANNE,
         credits: 1,
         lease,
-    })
+        worker: None,
+    }
 }
 
 /// Stages the acknowledgement of the first event, which the second command of a history has granted.
-fn stage_ack(transaction: Option<u64>) -> Order {
+fn stage_ack(transaction: Option<u64>) -> EventsCommand {
     let ack =
         StagedAck { group: group(), member: ANNE, grant: GrantId { op: Op::new(5), seq: 0 }, attempt: 1 };
-    Order::Log(LogCommand::Stage {
+    EventsCommand::Stage {
         transaction,
         parts: vec![StagedPart { log: log(), events: Vec::new(), acks: vec![ack] }],
-    })
+    }
 }
 
 /// Settles the first attempt of an event, which this op has granted.
-fn settle(seq: u64, granted: u64, disposition: Disposition) -> Order {
+fn settle(seq: u64, granted: u64, disposition: Disposition) -> EventsCommand {
     let settlements = vec![Settlement { seq, attempt: 1, granted: Op::new(granted), disposition }];
-    Order::Base(EventsCommand::Settle {
+    EventsCommand::Settle {
         topic: topic(),
         group: group(),
         member: ANNE,
         settlements,
         after: None,
-    })
+        notes: SettleNotes::default(),
+    }
 }
 
-fn decide(commits: bool) -> Order {
-    Order::Log(LogCommand::Resolve { decisions: vec![(1, commits)], floor: 0 })
+fn decide(commits: bool) -> EventsCommand {
+    EventsCommand::Resolve { decisions: vec![(1, commits)], floor: 0 }
 }
 
-fn compact(superseded: &[u64], tombstones: &[u64]) -> Order {
+fn compact(superseded: &[u64], tombstones: &[u64]) -> EventsCommand {
     let superseded = superseded.to_vec();
-    Order::Log(LogCommand::Compact {
+    EventsCommand::Compact {
         log: log(),
         superseded,
         tombstones: tombstones.to_vec(),
         retention: Nanos::default(),
-    })
+    }
 }
 
-fn truncate(below: u64) -> Order {
-    Order::Log(LogCommand::Truncate { log: log(), below: Some(below) })
+fn truncate(below: u64) -> EventsCommand {
+    EventsCommand::Truncate { log: log(), below: Some(below) }
 }
 
-fn appended(result: Result<Option<u64>, AppendError>) -> LogAnswer {
-    LogAnswer::Appended(vec![result])
+fn appended(result: Result<Option<u64>, AppendError>) -> EventsAnswer {
+    EventsAnswer::Appended { results: vec![result], misses: Vec::new() }
 }
 
 #[test]
@@ -163,7 +165,7 @@ fn records_and_events_share_their_message_ids() {
         broken_by_answer(&[stage_event(Some(1))], named(Some(2)), &appended(Ok(None))),
         Some("DedupHolds")
     );
-    let again = LogAnswer::Staged(vec![(vec![Published::Accepted { offset: 1, due_ms: 1 }], Vec::new())]);
+    let again = EventsAnswer::Staged(vec![(vec![Published::Accepted { offset: 1, due_ms: 1 }], Vec::new())]);
     assert_eq!(broken_by_answer(&[named(None)], stage_event(Some(1)), &again), Some("DedupHolds"));
     assert_eq!(broken_by_answer(&[named(Some(2))], stage_event(Some(1)), &again), Some("DedupHolds"));
     assert_eq!(broken_by_answer(&[named(Some(1)), decide(false)], stage_event(Some(2)), &again), None);
@@ -185,31 +187,31 @@ fn a_staged_ack_takes_effect_exactly_with_its_commit() {
     let decided = |commits| [&staged[..], &[decide(commits)]].concat();
     assert_eq!(broken_by_state(&decided(false), decide(true)), Some("LeaseHolds"));
     assert_eq!(broken_by_state(&decided(true), decide(false)), Some("LeaseHolds"));
-    let taken = LogAnswer::Staged(vec![(Vec::new(), vec![Settled::Done])]);
+    let taken = EventsAnswer::Staged(vec![(Vec::new(), vec![Settled::Done])]);
     assert_eq!(broken_by_answer(&staged, stage_ack(Some(1)), &taken), None);
     assert_eq!(broken_by_answer(&staged, stage_ack(Some(2)), &taken), Some("OwnerOnly"));
 }
 
 #[test]
 fn a_sealed_or_resolved_transaction_stages_nothing_more() {
-    let seal = || Order::Log(LogCommand::Seal(1));
+    let seal = || EventsCommand::Seal(1);
     for end in [seal(), decide(true), decide(false)] {
         assert_eq!(broken_by_answer(&[end], named(Some(1)), &appended(Ok(None))), Some("TerminalStays"));
     }
     let refused = [stage_ack(Some(1))];
-    assert_eq!(broken_by_answer(&refused, seal(), &LogAnswer::Sealed(false)), None);
-    assert_eq!(broken_by_answer(&refused, seal(), &LogAnswer::Sealed(true)), Some("RefusalJustified"));
+    assert_eq!(broken_by_answer(&refused, seal(), &EventsAnswer::Sealed(false)), None);
+    assert_eq!(broken_by_answer(&refused, seal(), &EventsAnswer::Sealed(true)), Some("RefusalJustified"));
 }
 
 #[test]
 fn a_transaction_with_staged_work_is_not_complete_without_a_decision() {
-    let complete = Order::Log(LogCommand::Resolve { decisions: Vec::new(), floor: 2 });
-    assert_eq!(broken_by_answer(&[named(Some(1))], complete, &LogAnswer::Done), Some("NeverSilent"));
+    let complete = EventsCommand::Resolve { decisions: Vec::new(), floor: 2 };
+    assert_eq!(broken_by_answer(&[named(Some(1))], complete, &EventsAnswer::Done), Some("NeverSilent"));
 }
 
 #[test]
 fn key_compaction_keeps_the_last_value_of_each_key() {
-    let verdict = |command| broken_by_answer(&[table()], command, &LogAnswer::Compacted(None));
+    let verdict = |command| broken_by_answer(&[table()], command, &EventsAnswer::Compacted(None));
     assert_eq!(verdict(compact(&[0], &[2])), None);
     assert_eq!(verdict(compact(&[1], &[])), Some("LastValueKept"));
     assert_eq!(verdict(compact(&[], &[3])), Some("LastValueKept"));
@@ -221,16 +223,16 @@ fn a_log_starts_where_it_was_truncated() {
     assert_eq!(broken_by_state(&[table(), truncate(1)], truncate(2)), Some("RetentionHolds"));
     let needed = [attach(Start::Earliest), table(), truncate(1)];
     assert_eq!(broken_by_state(&needed, truncate(2)), Some("LogStartJustified"));
-    let beyond = LogAnswer::Truncated(Some(5));
+    let beyond = EventsAnswer::Truncated(Some(5));
     assert_eq!(broken_by_answer(&[table()], truncate(5), &beyond), Some("RefusalJustified"));
 }
 
 #[test]
 fn a_renewal_under_a_lowered_ack_timeout_makes_the_deadline_earlier() {
     let change = GroupChange { ack_timeout: Some(Nanos::from_millis(10)), ..GroupChange::default() };
-    let alter = Order::Base(EventsCommand::AlterGroup { topic: topic(), group: group(), change });
+    let alter = EventsCommand::AlterGroup { topic: topic(), group: group(), change };
     let mut run = accepted(&[attach(Start::Earliest), named(None), alter]);
-    for (ms, orders) in [(10, vec![settle(0, 5, Disposition::InProgress)]), (20, Vec::new())] {
+    for (ms, orders) in [(10, vec![settle(0, 5, Disposition::InProgress).into()]), (20, Vec::new())] {
         let (entry, _) = run.execute(&Line { at_ns: ms * MS, orders });
         assert_eq!(name_of(run.judge(&entry)), None);
     }
@@ -240,16 +242,19 @@ fn a_renewal_under_a_lowered_ack_timeout_makes_the_deadline_earlier() {
 #[test]
 fn events_below_an_operator_s_position_count_towards_its_bound_on_bytes() {
     let retain = EventsCommand::Retain { topic: topic(), age: None, bytes: Some(30), below: Some(4) };
-    let history =
-        [table(), attach(Start::Latest), named(None), settle(4, 6, Disposition::Ack), Order::Base(retain)];
+    let history = [table(), attach(Start::Latest), named(None), settle(4, 6, Disposition::Ack), retain];
     assert!(accepted(&history).compared.retention >= 5, "all five events are removed");
 }
 
 #[test]
 fn a_full_log_removes_its_oldest_record_and_not_one_that_a_later_group_has_settled() {
-    let mut config = TopicConfig { revision: 1, retain_bytes: Some(45), ..TopicConfig::default() };
-    config.set_retention(Retention::Log);
-    let limit = Order::Base(EventsCommand::Open { topic: topic(), config, id: 1 });
+    let config = TopicConfig {
+        revision: 1,
+        retention: Retention::Log,
+        retain_bytes: Some(45),
+        ..TopicConfig::default()
+    };
+    let limit = EventsCommand::Open { topic: topic(), config, id: 1 };
     let ack = settle(4, 7, Disposition::Ack);
     let mut run = Run::new();
     for line in lines(&[limit, table(), attach(Start::Latest), named(None), ack, produce(0, 0)]) {

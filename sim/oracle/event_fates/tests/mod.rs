@@ -10,15 +10,15 @@ mod plans;
 mod sources;
 mod steps;
 
-use chronon_core::codec;
 use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::events::{
     DeadLetter, Deliveries, Delivery, DeliveryState, Disposition, Due, EventState, EventView, EventsAnswer,
     EventsCommand, EventsQuery, EventsView, Expires, GrantId, GroupOptions, GroupView, KeptFrom, KeptView,
-    MemberId, Mode, PartitionView, Published, RecurringView, Settled, Settlement, Start, Stored, TopicConfig,
+    MemberId, Mode, PartitionView, Published, RecurringView, SettleNotes, Settled, Settlement, Start, Stored,
+    TopicConfig,
 };
-use chronon_core::kernel::Outcome;
-use chronon_core::types::{Blob, Nanos, Op, Timestamp};
+use chronon_core::model::PartitionName;
+use chronon_core::types::{Nanos, Op, Timestamp};
 
 use super::Compared;
 use super::broken::Broken;
@@ -58,6 +58,7 @@ impl Script {
                 member,
                 credits: 2,
                 lease: Nanos::from_secs(10),
+                worker: None,
             };
             let attached = EventsAnswer::Attached { options: options(mode), open: Deliveries::default() };
             assert_eq!(script.does(attach, attached), None);
@@ -81,8 +82,7 @@ impl Script {
 
     pub(super) fn does(&mut self, command: EventsCommand, answer: EventsAnswer) -> Option<&'static str> {
         self.entry(self.ms + 1, false);
-        let outcome = Outcome::Done(Blob::from(codec::encode(&answer)));
-        name_of(self.model.command(0, &codec::encode(&command), &outcome, &mut self.compared))
+        name_of(self.model.command(0, (command, Ok(answer)), &mut self.compared))
     }
 
     pub(super) fn publishes(&mut self, id: &str, due: Due, result: Published) -> Option<&'static str> {
@@ -122,8 +122,14 @@ impl Script {
     ) -> Option<&'static str> {
         let results = vec![Settled::Done; settlements.len()];
         let after = GrantId::default();
-        let settle =
-            EventsCommand::Settle { topic: topic(), group: group(), member, settlements, after: Some(after) };
+        let settle = EventsCommand::Settle {
+            topic: topic(),
+            group: group(),
+            member,
+            settlements,
+            after: Some(after),
+            notes: SettleNotes::default(),
+        };
         let granted = Deliveries { deliveries: granted, more: false };
         self.does(settle, EventsAnswer::Settled { results, granted, floor: 0, in_hand: after })
     }
@@ -161,7 +167,7 @@ impl Script {
                     deliveries: delivery.iter().map(|state| (group(), state.clone())).collect(),
                 }))
             }
-            EventsQuery::Unplanned => EventsView::Recurring(seen.unplanned.clone()),
+            EventsQuery::AllUnplanned => EventsView::Recurring(seen.unplanned.clone()),
             EventsQuery::Kept { from, .. } => {
                 let mut rows = seen.kept.clone();
                 for row in &mut rows {
@@ -170,7 +176,7 @@ impl Script {
                 if let KeptFrom::Time(at) = from {
                     rows.retain(|row| row.at >= seen.found_from.unwrap_or(at));
                 }
-                EventsView::Kept { rows, is_end: true }
+                EventsView::Kept { rows, is_end: true, statuses: Vec::new() }
             }
             other => panic!("unexpected query {other:?}"),
         };
@@ -268,8 +274,8 @@ fn name_of(judged: Result<(), Broken>) -> Option<&'static str> {
     judged.err().map(|broken| broken.invariant)
 }
 
-pub(super) fn topic() -> String {
-    "t".to_owned()
+pub(super) fn topic() -> PartitionName {
+    "t".into()
 }
 
 pub(super) fn group() -> String {
@@ -386,19 +392,19 @@ fn a_cancelled_event_stays_cancelled() {
     let cancelled = || {
         let mut script = Script::new(Mode::Shared);
         script.schedules("a", 0, 1500);
-        let cancel = EventsCommand::Cancel { topic: topic(), event: name("a") };
-        assert_eq!(script.does(cancel, EventsAnswer::Cancelled { offset: 0 }), None);
+        let cancel = EventsCommand::CancelHolder { topic: topic(), event: name("a") };
+        assert_eq!(script.does(cancel, EventsAnswer::CancelledHolder { offset: 0 }), None);
         script.entry(1500, true);
         script
     };
     assert_eq!(cancelled().grants(ANNE, (0, 0), 1), Some("CancelWins"));
     let seen = Seen::of(vec![("a", 0, ready(0), Some(DeliveryState::Buffered))]);
     assert_eq!(cancelled().shows(&Seen { scheduled: 0, next_seq: 0, ..seen }), Some("CancelWins"));
-    let cancel = EventsCommand::Cancel { topic: topic(), event: name("a") };
-    let again = cancelled().does(cancel, EventsAnswer::Cancelled { offset: 0 });
+    let cancel = EventsCommand::CancelHolder { topic: topic(), event: name("a") };
+    let again = cancelled().does(cancel, EventsAnswer::CancelledHolder { offset: 0 });
     assert_eq!(again, Some("TerminalStays"));
     let (event, due) = (name("a"), Due::At(9000));
-    let put_off = EventsCommand::Reschedule { topic: topic(), event, due };
+    let put_off = EventsCommand::RescheduleHolder { topic: topic(), event, due };
     let put_off = cancelled().does(put_off, EventsAnswer::Rescheduled { offset: 0, due_ms: 9000 });
     assert_eq!(put_off, Some("TerminalStays"));
 }
@@ -408,8 +414,8 @@ fn a_cancel_affects_only_the_event_with_that_id() {
     let mut script = Script::new(Mode::Shared);
     script.schedules("a", 0, 1500);
     script.schedules("b", 1, 1500);
-    let cancel = EventsCommand::Cancel { topic: topic(), event: name("a") };
-    assert_eq!(script.does(cancel, EventsAnswer::Cancelled { offset: 1 }), Some("OwnerOnly"));
+    let cancel = EventsCommand::CancelHolder { topic: topic(), event: name("a") };
+    assert_eq!(script.does(cancel, EventsAnswer::CancelledHolder { offset: 1 }), Some("OwnerOnly"));
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Tests that recurring schedules are planned in time and without gaps.
 
-use chronon_core::events::{Due, EventsAnswer, EventsCommand, Mode, Published, RecurringView, Rule};
+use chronon_core::events::{
+    Due, EventsAnswer, EventsCommand, Mode, Published, RecurringView, Rule, Succession,
+};
 use chronon_core::types::Op;
 
 use super::{Script, Seen, new_event, stored, topic};
@@ -11,7 +13,13 @@ fn a_schedule_is_planned_without_gaps_and_asks_for_more_in_time() {
     let recurs = |script: &mut Script| {
         let rule = Rule::Every { ms: 100 };
         let event = new_event("", Due::In(0), None);
-        let recur = EventsCommand::Recur { topic: topic(), schedule: schedule.clone(), rule, event };
+        let recur = EventsCommand::Recur {
+            topic: topic(),
+            schedule: schedule.clone(),
+            rule,
+            event,
+            succession: Succession::Resumes,
+        };
         script.does(recur, EventsAnswer::Recurs { revision, until_ms: 1000, withdrawn: Vec::new() })
     };
     let occurs = |script: &mut Script, after_ms, until_ms| {
@@ -72,7 +80,13 @@ fn a_schedule_is_planned_without_gaps_and_asks_for_more_in_time() {
     assert_eq!(script.shows(&wants), Some("PlannedOnce"), "the schedule is paused");
     // A second command in the same entry resumes the schedule.
     let (rule, event) = (Rule::Every { ms: 100 }, new_event("", Due::In(0), None));
-    let recur = EventsCommand::Recur { topic: topic(), schedule: schedule.clone(), rule, event };
+    let recur = EventsCommand::Recur {
+        topic: topic(),
+        schedule: schedule.clone(),
+        rule,
+        event,
+        succession: Succession::Resumes,
+    };
     let recurs = EventsAnswer::Recurs { revision: Op::new(9), until_ms: 1600, withdrawn: Vec::new() };
     assert_eq!(script.does(recur, recurs), None);
     assert_eq!(script.shows(&wants), None, "the schedule has resumed");

@@ -1,8 +1,8 @@
 //! Tests that an event is forwarded between topics exactly once.
 
 use chronon_core::events::{
-    Deliveries, Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantId, Mode, Published, Settled,
-    Settlement, Source,
+    Deliveries, Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantId, Mode, Published,
+    SettleNotes, Settled, Settlement, Source,
 };
 use chronon_core::types::Op;
 
@@ -64,8 +64,14 @@ fn a_delivery_reported_as_not_in_flight_cannot_be_settled() {
         let granted = Op::new(script.ms);
         let settlement = Settlement { seq, attempt: 1, granted, disposition: Disposition::Ack };
         let (topic, group, member) = (topic(), group(), ANNE);
-        let settle =
-            EventsCommand::Settle { topic, group, member, settlements: vec![settlement], after: None };
+        let settle = EventsCommand::Settle {
+            topic,
+            group,
+            member,
+            settlements: vec![settlement],
+            after: None,
+            notes: SettleNotes::default(),
+        };
         let (results, granted) = (vec![Settled::Done], Deliveries::default());
         script.does(settle, EventsAnswer::Settled { results, granted, floor: 0, in_hand })
     };

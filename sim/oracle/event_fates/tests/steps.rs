@@ -1,11 +1,12 @@
 //! Tests of the checks on each log entry. The oracle reads one history, and then gets the state of
 //! a slightly different one, as a bug in the application would produce it.
 
-use chronon_core::codec;
 use chronon_core::events::{
-    Disposition, Due, EventsAnswer, EventsCommand, EventsError, GroupOptions, Mode, Settlement, TopicConfig,
+    Disposition, Due, EventsAnswer, EventsCommand, EventsError, GroupOptions, Mode, SettleNotes, Settlement,
+    TopicConfig,
 };
 use chronon_core::kernel::Schema;
+use chronon_core::model::Retention;
 use chronon_core::types::{Entry, Nanos, Op};
 
 use super::{ANNE, MS, group, name_of, new_event, options, topic};
@@ -19,7 +20,7 @@ type Line = (u64, Option<EventsCommand>);
 
 fn run(scripted: &mut Scripted, (ms, command): &Line) -> Entry {
     match command {
-        Some(command) => scripted.execute(ms * MS, &codec::encode(command)).0,
+        Some(command) => scripted.execute(ms * MS, command.body().as_slice()).0,
         None => scripted.wake(ms * MS),
     }
 }
@@ -66,7 +67,19 @@ fn attach(credits: u32) -> Line {
     let topic = topic();
     let group = group();
     let lease = Nanos::from_secs(10);
-    (2, Some(EventsCommand::Attach { topic, group, options, insists: false, member: ANNE, credits, lease }))
+    (
+        2,
+        Some(EventsCommand::Attach {
+            topic,
+            group,
+            options,
+            insists: false,
+            member: ANNE,
+            credits,
+            lease,
+            worker: None,
+        }),
+    )
 }
 
 fn publish(ms: u64, id: &str, delay_ms: u64) -> Line {
@@ -87,6 +100,7 @@ fn settle(ms: u64, disposition: Disposition) -> Line {
             member: ANNE,
             settlements,
             after: None,
+            notes: SettleNotes::default(),
         }),
     )
 }
@@ -118,7 +132,10 @@ fn an_unused_credit_is_reported() {
 #[test]
 fn another_setting_is_reported() {
     let history = [open(|_| {}), attach(1)];
-    assert_eq!(broken_by(&history, 0, open(|config| config.kept_max = 3)), Some("SettingsHold"));
+    assert_eq!(
+        broken_by(&history, 0, open(|config| config.retention = Retention::Queue(3))),
+        Some("SettingsHold")
+    );
 }
 
 #[test]

@@ -81,7 +81,7 @@ impl Group {
         let last = grants.iter().copied().max().unwrap_or_default();
         for (after, expected) in [(GrantId::default(), !grants.is_empty()), (last, false)] {
             compared.polls += 1;
-            let topic = change.topic.to_owned();
+            let topic = change.topic.clone();
             let group = name.to_owned();
             if (change.step.is_ready)(EventsQuery::Deliveries { topic, group, member, after }) != expected {
                 let what = format!(

@@ -2,7 +2,7 @@
 
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::events::{
-    DeliveryState, EventsCommand, EventsQuery, EventsView, GrantId, GroupView, JobAnswer, JobCommand, Moved,
+    DeliveryState, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId, GroupView, Moved,
 };
 use chronon_core::model::Feature;
 use chronon_core::types::Nanos;
@@ -17,25 +17,27 @@ impl Group {
     /// Applies a command about jobs. `is_alone` is true if its entry has no other act in the topic.
     pub(in super::super) fn job_command(
         &mut self,
-        (command, answer): (&JobCommand, &JobAnswer),
+        (command, answer): (&EventsCommand, &EventsAnswer),
         is_alone: bool,
         step: &Step<'_>,
     ) {
         let now = step.now;
         match command {
-            JobCommand::Limit { limits, share, is_copy, .. } => {
+            EventsCommand::Limit { limits, share, is_copy, .. } => {
                 if step.schema.has(Feature::SafeDefaults) {
                     self.jobs.give_up_portion(limits, *share, *is_copy);
                 }
                 self.jobs.limit(limits, *share, *is_copy, is_alone)
             }
-            JobCommand::Move { change, .. } if matches!(answer, JobAnswer::Moved(Moved::Done(_))) => {
+            EventsCommand::MovePortions { change, .. }
+                if matches!(answer, EventsAnswer::Moved(Moved::Done(_))) =>
+            {
                 self.jobs.move_portions(change, is_alone, now)
             }
             // Its events name no task, but they now wait in lanes.
-            JobCommand::Declare { tasks, .. } => self.jobs.has_limited_flows |= !tasks.is_empty(),
-            JobCommand::NoticePause { .. } if !self.is_paused => self.jobs.note_death(None, true),
-            JobCommand::Reserve { member, offsets, .. } => {
+            EventsCommand::DeclareTasks { tasks, .. } => self.jobs.has_limited_flows |= !tasks.is_empty(),
+            EventsCommand::NoticePause { .. } if !self.is_paused => self.jobs.note_death(None, true),
+            EventsCommand::Reserve { member, offsets, .. } => {
                 let lease = RESERVATION_LEASE.as_nanos();
                 self.members.insert(*member, Member { credits: 0, lease, until: now + lease });
                 self.jobs.reserve(offsets.len(), now);
@@ -79,12 +81,8 @@ impl Group {
         let after = GrantId { op: op.previous().unwrap_or_default(), seq: u64::MAX };
         let mut granted = SortedSet::new();
         for &member in self.members.keys() {
-            let query = EventsQuery::Deliveries {
-                topic: change.topic.to_owned(),
-                group: name.clone(),
-                member,
-                after,
-            };
+            let query =
+                EventsQuery::Deliveries { topic: change.topic.clone(), group: name.clone(), member, after };
             if let EventsView::Deliveries(open) = (change.step.ask)(query) {
                 granted.extend(open.deliveries.iter().map(|delivery| delivery.grant.seq));
             }

@@ -458,7 +458,7 @@ impl Group {
 
     /// Returns true if retention may remove the events that the group has not settled.
     fn is_unprotected(&self, change: &Change<'_>) -> bool {
-        let is_log = change.config.retention() == Retention::Log;
+        let is_log = change.config.retention == Retention::Log;
         change.config.expires_unsettled || is_log && self.options.mode == Mode::Kafka
     }
 

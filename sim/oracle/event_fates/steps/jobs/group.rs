@@ -3,8 +3,8 @@
 use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::events::{
-    DeliveryState, Direction, GroupLimits, GroupOptions, JobOptions, JobQuery, JobView, Mode, PortionChange,
-    Rate, Share,
+    DeliveryState, Direction, EventsQuery, EventsView, GroupLimits, GroupOptions, JobOptions, Mode,
+    PortionChange, Rate, Share,
 };
 use chronon_core::model::Feature;
 use chronon_core::types::{Nanos, Op};
@@ -446,10 +446,10 @@ impl GroupJobs {
     }
 
     fn check_settings(&self, group: &str, change: &Change<'_>) -> Result<(), Broken> {
-        let query = JobQuery::Group { topic: change.topic.to_owned(), group: group.to_owned() };
+        let query = EventsQuery::GroupJobs { topic: change.topic.clone(), group: group.to_owned() };
         let expected = self.limits.clone().unwrap_or_default();
-        match (change.step.ask_jobs)(query) {
-            Some(JobView::Group(jobs)) if jobs.limits == expected => Ok(()),
+        match (change.step.ask)(query) {
+            EventsView::GroupJobs(jobs) if jobs.limits == expected => Ok(()),
             other => {
                 let what =
                     format!("expected consumer group {group} to have {expected:?}, but it reports {other:?}");

@@ -21,7 +21,7 @@ mod paces;
 mod stopping;
 
 use chronon_core::events::{
-    CancelledEvent, CancelledStage, DeliveryState, EventPlace, JobAnswer, JobCommand,
+    CancelledEvent, CancelledStage, DeliveryState, EventPlace, EventsAnswer, EventsCommand,
 };
 
 use super::Topic;
@@ -38,27 +38,27 @@ impl Topic {
     /// Applies a command about jobs. `is_alone` is true if its entry has no other act in the topic.
     pub(super) fn job_command(
         &mut self,
-        (command, answer): &(JobCommand, JobAnswer),
+        (command, answer): &(EventsCommand, EventsAnswer),
         (history, is_alone): (&topic::Topic, bool),
         step: &Step<'_>,
     ) {
         match (command, answer) {
-            (_, JobAnswer::Cancelled(events)) => {
+            (_, EventsAnswer::CancelledUnfinished(events)) => {
                 for event in events {
                     if let Some(seq) = history.seqs.get(&event.offset) {
                         self.cancel_job(*seq, event.stage == CancelledStage::Running, is_alone);
                     }
                 }
             }
-            (JobCommand::Noticed(numbers), _) => self.notices.remove(numbers),
-            (JobCommand::RestoreResults(_), _) => {}
-            (JobCommand::RestoreNotices(notices), _) => self.notices.restore(notices),
+            (EventsCommand::Noticed { numbers, .. }, _) => self.notices.remove(numbers),
+            (EventsCommand::RestoreResults { .. }, _) => {}
+            (EventsCommand::RestoreNotices { notices, .. }, _) => self.notices.restore(notices),
             (
-                JobCommand::Limit { group, .. }
-                | JobCommand::Move { group, .. }
-                | JobCommand::Declare { group, .. }
-                | JobCommand::NoticePause { group, .. }
-                | JobCommand::Reserve { group, .. },
+                EventsCommand::Limit { group, .. }
+                | EventsCommand::MovePortions { group, .. }
+                | EventsCommand::DeclareTasks { group, .. }
+                | EventsCommand::NoticePause { group, .. }
+                | EventsCommand::Reserve { group, .. },
                 _,
             ) => self
                 .groups
@@ -86,7 +86,9 @@ impl Topic {
         let is_used = self.groups.values().any(|group| group.jobs.has_failure_topic());
         self.notices.check(owed, is_used, change, compared)?;
         let Some(before) = change.before.filter(|_| change.acts.len() <= 1) else { return Ok(()) };
-        if let Some((command, JobAnswer::Cancelled(events))) = change.acts.first().and_then(|act| act.job()) {
+        if let Some((command, EventsAnswer::CancelledUnfinished(events))) =
+            change.acts.first().and_then(|act| act.job())
+        {
             self.check_cancel((command, events), before, change, compared)?;
         }
         let mut overlaps = change.history().order.singletons.overlaps.iter();
@@ -96,7 +98,7 @@ impl Topic {
     /// Checks that a cancel takes exactly the unfinished ones among its ready events, and tells if they were running.
     fn check_cancel(
         &self,
-        (command, events): (&JobCommand, &[CancelledEvent]),
+        (command, events): (&EventsCommand, &[CancelledEvent]),
         before: &Picture,
         change: &Change<'_>,
         compared: &mut Compared,
@@ -104,8 +106,10 @@ impl Topic {
         for (index, row) in before.rows.iter().enumerate() {
             let told = events.iter().find(|event| event.offset == row.offset).map(|event| event.stage);
             let is_named = match command {
-                JobCommand::CancelNamed(name) => self.limits.is_holder(row.offset, name),
-                JobCommand::CancelAt(places) => places.contains(&EventPlace::Ready(row.seq)),
+                EventsCommand::CancelUnfinished { event: name, .. } => {
+                    self.limits.is_holder(row.offset, name)
+                }
+                EventsCommand::CancelAt { places, .. } => places.contains(&EventPlace::Ready(row.seq)),
                 _ => unreachable!("only these commands cancel"),
             };
             let Some(is_unfinished) =

@@ -1,7 +1,7 @@
 //! Checks that a partition queues exactly one notice of each failure, and keeps it until it is published.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{JobQuery, JobView, Notice, NoticeSubject, WrittenNotice};
+use chronon_core::events::{EventsQuery, EventsView, Notice, NoticeSubject, WrittenNotice};
 
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;
@@ -135,8 +135,8 @@ impl Owed {
 
 fn list(change: &Change<'_>) -> Vec<(u64, Notice)> {
     let mut after = 0;
-    while let Some(JobView::Notices(Some(page))) = (change.step.ask_jobs)(JobQuery::Notices { after }) {
-        if page.log.topic == change.topic {
+    while let EventsView::Notices(Some(page)) = (change.step.ask)(EventsQuery::Notices { after }) {
+        if page.log.topic == *change.topic {
             return page.rows.into_iter().map(|(number, notice, _)| (number, notice)).collect();
         }
         after = page.partition_number;
