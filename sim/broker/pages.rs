@@ -74,7 +74,6 @@ fn shortened_rows(mut view: BuiltinView, rows_max: usize) -> Option<Blob> {
             };
             let mut page = view.events()?;
             shorten(&mut page, rows_max)?;
-
             view = BuiltinView::of_events(page, &request);
         }
     }

@@ -193,7 +193,6 @@ impl Effects<'_> {
                     declaration.transfer,
                 );
             }
-
             (EventsCommand::Fence { topic, half, .. }, _) => {
                 let Some(place) = self.place(&topic) else { return };
                 let versions = self.window.logs.all_versions(&place.topic);

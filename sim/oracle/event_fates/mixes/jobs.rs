@@ -41,7 +41,7 @@ impl Users {
             }
             // Their events are templates and copies, which get no options of their own.
             EventsCommand::Recur { .. } | EventsCommand::Declare(_) | EventsCommand::Carry { .. } => {
-                event_count = 0
+                event_count = 0;
             }
             _ => {}
         }
