@@ -157,7 +157,8 @@ fn without_secrets(body: &[u8]) -> String {
 }
 
 fn hide_secrets(endpoint: &mut Endpoint) {
-    endpoint.secrets.fill(HIDDEN.to_owned());
+    endpoint.secrets.signing.fill(HIDDEN.to_owned());
+    endpoint.secrets.headers.fill((HIDDEN.to_owned(), HIDDEN.to_owned()));
 }
 
 const HIDDEN: &str = "(hidden)";

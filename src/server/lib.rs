@@ -3,7 +3,7 @@
 //! The node in `chronon-core` is a pure state machine. This crate is its production driver: the
 //! [`runtime`] feeds it inputs and performs its effects, and makes no protocol decisions. The crate
 //! also holds the driver of the [`broker`], and the node's configuration, metrics and webhook client. Use it through
-//! `chronon::server`, which re-exports the supported API.
+//! `chronon`, which re-exports the supported API.
 
 pub mod allowed;
 pub mod any_runtime;

@@ -35,8 +35,8 @@ const DISGUISES: &[Disguise] = &[
         ],
     },
     Disguise {
-        model: "`Command::decode`",
-        signs: &["TAG: u", "tags::", "Command::read("],
+        model: "`EventsCommand::decode`",
+        signs: &["TAG: u", "tags::"],
         // Two check the core's decoder, so they do not use it. The others read the catalog's log, whose
         // decoder is private.
         exempt: &[
@@ -46,17 +46,8 @@ const DISGUISES: &[Disguise] = &[
             "sim/oracle/coordinator/mod.rs",
         ],
     },
-    Disguise {
-        model: "`PublishOutcome::KeyMoved`",
-        signs: &["a key that a split has moved", ".is_moved(", "::is_moved"],
-        exempt: &[],
-    },
-    Disguise {
-        model: "`Rejection`",
-        signs: &["ID_IS_STAGED", "TOO_MANY_STAGED", "Refusal::TooMany"],
-        // The oracle of the topic's limits.
-        exempt: &["sim/oracle/event_fates/steps/limits.rs"],
-    },
+    Disguise { model: "`Published::KeyMoved`", signs: &["a key that a split has moved"], exempt: &[] },
+    Disguise { model: "`Refusal`", signs: &["ID_IS_STAGED", "TOO_MANY_STAGED"], exempt: &[] },
     Disguise { model: "`Retention`", signs: &["LOG_KEPT_MAX", "kept_max ==", "kept_max !="], exempt: &[] },
     Disguise { model: "`PartitionName`", signs: &["\\0partition-", "POSITION_MARK"], exempt: &[] },
     Disguise {

@@ -179,7 +179,7 @@ fn check_applied(wanted: &ext::CreateTopicRequest, topic: &ext::TopicInfo) -> an
         ("--retain-age", differs(wanted.retain_age_ms, topic.retain_age_ms)),
         ("--retain-bytes", differs(wanted.retain_bytes, topic.retain_bytes)),
         ("--expire-unsettled", differs(wanted.expires_unsettled, topic.expires_unsettled)),
-        ("--log", wanted.log && Retention::decode(topic.kept_max) != Retention::Log),
+        ("--log", wanted.log && Retention::of_number(topic.kept_max) != Retention::Log),
     ];
     let differing = Vec::from_iter(flags.into_iter().filter(|(_, differs)| *differs).map(|(flag, _)| flag));
     anyhow::ensure!(
@@ -317,7 +317,7 @@ async fn create(
 
 /// Describes a topic's settings and limits.
 fn settings_answer(info: &ext::TopicInfo) -> Answer {
-    let is_log = Retention::decode(info.kept_max) == Retention::Log;
+    let is_log = Retention::of_number(info.kept_max) == Retention::Log;
     let window = Duration::from_millis(u64::try_from(info.dedup_window_ms).unwrap_or_default());
     let age = Duration::from_millis(u64::try_from(info.retain_age_ms).unwrap_or_default());
     let text = format!(

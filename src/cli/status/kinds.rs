@@ -76,7 +76,7 @@ fn probe(
 /// Returns one cheap read for each built-in kind.
 fn reads() -> [(&'static str, BuiltinQuery); 5] {
     [
-        ("events", BuiltinQuery::Events(EventsQuery::Partition { topic: String::new() })),
+        ("events", BuiltinQuery::events(EventsQuery::Partition { topic: "".into() })),
         ("catalog", BuiltinQuery::Catalog(CatalogQuery::Topic(String::new()))),
         ("bank", BuiltinQuery::Balance { account: 0 }),
         ("register", BuiltinQuery::Value { key: Blob::default() }),

@@ -23,9 +23,9 @@ pub(super) fn read_topic_or_split(record: CreateTopicRequest) -> BackupRecord {
 
 pub(super) fn read_endpoint(record: SetEndpointRequest) -> Result<BackupRecord, Refused> {
     let mut endpoint = settings::read_endpoint(record)?;
-    let EndpointSecrets { signing, headers } = EndpointSecrets::decode(&endpoint.secrets);
-    endpoint.headers = Some(headers.into_iter().map(|(name, value)| Header::new(name, value)).collect());
-    endpoint.secrets = signing.into_iter().map(str::to_owned).collect();
+    let EndpointSecrets { signing, headers } = EndpointSecrets::of_entries(endpoint.secrets);
+    endpoint.headers = Some(headers.into_iter().map(|(name, value)| Header::new(&name, &value)).collect());
+    endpoint.secrets = signing;
     Ok(BackupRecord::Endpoint(endpoint))
 }
 

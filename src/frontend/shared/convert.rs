@@ -136,6 +136,7 @@ pub(crate) fn response(Receipt { partition_id, published, was_cancelled }: Recei
             status: PublishStatus::Duplicate.into(),
             ..PublishResponse::default()
         },
+        Published::KeyMoved => unreachable!("no receipt has a moved key"),
         Published::Refused(refusal) => {
             let error = match refusal {
                 Refusal::PayloadTooLong { max } if *max as usize == PAYLOAD_BYTES_MAX => {

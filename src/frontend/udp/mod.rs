@@ -122,6 +122,7 @@ impl Listener {
         let (status, is_duplicate) = match published {
             Published::Accepted { .. } => ("accepted", Ok(false)),
             Published::Duplicate { .. } => ("duplicate", Ok(true)),
+            Published::KeyMoved => unreachable!("no receipt has a moved key"),
             Published::Refused(_) => ("refused", Err(DatagramDrop::Refused)),
         };
         self.gateway.metrics.published(status, 1, started.elapsed());

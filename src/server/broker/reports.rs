@@ -227,9 +227,7 @@ fn log_publish(
         Published::Refused(why) => {
             tracing::info!(trace_id, parent_id, message_id, topic, partition, %why, "refused");
         }
-        Published::KeyMoved => {
-            tracing::info!(trace_id, parent_id, message_id, topic, partition, "moved by a split")
-        }
+        Published::KeyMoved => unreachable!("the broker reports an event from the partition that takes it"),
     }
 }
 

@@ -22,8 +22,9 @@ impl Span {
                 let result = match published {
                     Published::Accepted { .. } => "accepted",
                     Published::Duplicate { .. } => "duplicate",
-                    // The event gets its span from the partition that takes it.
-                    Published::KeyMoved => return None,
+                    Published::KeyMoved => {
+                        unreachable!("the broker reports an event from the partition that takes it")
+                    }
                     Published::Refused(why) => {
                         status = Some(otlp::Status {
                             message: chronon_broker::api::error_text::of_refusal(why),

@@ -20,7 +20,7 @@ use crate::events::api::query_answer::EventsView;
 
 /// A query or its answer in the bytes of version 0.1.0.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct First<T>(pub(crate) T);
+pub struct First<T>(pub T);
 
 /// A query or its answer in the bytes that later versions have added.
 pub(crate) struct Later<T>(pub T);

@@ -115,7 +115,7 @@ pub(super) fn read_creation(wanted: CreateTopicRequest) -> Result<CreateTopic, S
     };
     if wanted.log {
         let log = LogSettings::new_log(&config).config;
-        config.set_retention(log.retention());
+        config.retention = log.retention;
         config.retain_age = config.retain_age.or(log.retain_age);
     }
     Ok(CreateTopic { topic: wanted.topic, partitions: wanted.partitions, config, dedicated: None })
@@ -134,7 +134,7 @@ pub(super) fn info(
         dedup_ids_max: config.dedup_ids_max,
         strict: config.strict,
         pending_max: config.pending_max,
-        kept_max: config.kept_max,
+        kept_max: config.retention.number(),
         dead_max: config.dead_max,
         revision: config.revision,
         retain_age_ms: config.retain_age.map_or(0, |age| signed(age.as_nanos() / 1_000_000)),

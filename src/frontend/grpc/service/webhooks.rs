@@ -137,7 +137,6 @@ fn read_headers(headers: Vec<ext::HttpHeader>) -> Vec<Header> {
 }
 
 fn detail(message: ext::Endpoint, endpoint: &Endpoint) -> ext::EndpointDetail {
-    let header_names =
-        endpoint.decoded_secrets().headers.into_iter().map(|(name, _)| name.to_owned()).collect();
+    let header_names = endpoint.secrets.headers.iter().map(|(name, _)| name.clone()).collect();
     ext::EndpointDetail { endpoint: Some(message), header_names }
 }

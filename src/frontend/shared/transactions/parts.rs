@@ -47,6 +47,7 @@ pub(crate) fn count(metrics: &GatewayMetrics, staged: &Staged, started: Instant)
     }
     for receipt in &staged.events {
         let status = match receipt.published {
+            Published::KeyMoved => unreachable!("no receipt has a moved key"),
             Published::Refused(_) => "refused",
             _ if !is_committed => continue,
             Published::Accepted { .. } => "accepted",

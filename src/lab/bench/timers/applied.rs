@@ -12,10 +12,10 @@ use bytes::Bytes;
 use chronon_core::codec::{self, ByteWriter};
 use chronon_core::engine::EngineConfig;
 use chronon_core::events::{
-    ALARMS_MAX, BATCH_MAX, Due, EventName, Events, EventsCommand, EventsQuery, EventsView, NewEvent,
+    ALARMS_MAX, BATCH_MAX, Due, EventName, Events, EventsCommand, EventsQuery, EventsView, First, NewEvent,
     TopicConfig,
 };
-use chronon_core::kernel::{Batch, Command, Executed, Executor, Outcome, SnapshotReader};
+use chronon_core::kernel::{Batch, ChrApplication, Command, Executed, Executor, Outcome, SnapshotReader};
 use chronon_core::node::SNAPSHOT_PIECE_BYTES_MAX;
 use chronon_core::types::{
     Blob, ClientId, ClusterId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, NoMarks, NodeId,
@@ -178,6 +178,14 @@ impl Group {
             executed: Vec::new(),
             spent: Duration::ZERO,
         };
+        let schema = codec::encode(&Events::SCHEMA).into();
+        group.apply_entry(&Entry::next(
+            &last,
+            EntryKind::Activation,
+            View::new(1),
+            last.timestamp().next(),
+            schema,
+        ))?;
         group.apply_commands(&[Command::register(CLIENT)])?;
         if let Some(Executed { outcome: Outcome::Registered { session }, .. }) = group.executed.pop() {
             group.session = session;
@@ -190,9 +198,9 @@ impl Group {
 
     /// Applies one entry with these commands. Fails unless all succeed.
     fn apply(&mut self, commands: &[EventsCommand]) -> anyhow::Result<()> {
-        let command = |command| {
+        let command = |command: &EventsCommand| {
             self.number += 1;
-            let body = Blob(Bytes::from(codec::encode(command)));
+            let body = command.body();
             Command { client: CLIENT, session: self.session, number: RequestNumber::new(self.number), body }
         };
         let commands: Vec<Command> = commands.iter().map(command).collect();
@@ -226,8 +234,8 @@ impl Group {
     }
 
     fn pending(&self) -> anyhow::Result<u64> {
-        match self.executor.query(EventsQuery::Partition { topic: TOPIC.into() }) {
-            Ok(EventsView::Partition(partition)) => Ok(partition.scheduled),
+        match self.executor.query(First(EventsQuery::Partition { topic: TOPIC.into() })) {
+            Ok(First(EventsView::Partition(partition))) => Ok(partition.scheduled),
             other => anyhow::bail!("cannot query the partition: {other:?}"),
         }
     }

@@ -3,7 +3,6 @@
 use std::process::Command;
 use std::time::Duration;
 
-use chronon::client;
 use chronon_core::types::Protocol;
 use chronon_lab::local_cluster::LocalCluster;
 

@@ -67,7 +67,7 @@ fn check_committed(staged: &Staged) -> Result<(), Status> {
         let Published::Refused(refusal) = &receipt.published else { continue };
         let why = format!("events[{index}]: {}", error_text::of_refusal(refusal));
         // The abort has ended the deliveries, so only a request without any can succeed later.
-        let may_retry = staged.acks.is_empty() && Rejection::from(refusal) == Refusal::IdInTransaction;
+        let may_retry = staged.acks.is_empty() && *refusal == Refusal::IdInTransaction;
         return Err(if may_retry { Status::aborted(why) } else { Status::invalid_argument(why) });
     }
     Ok(())

@@ -183,6 +183,7 @@ impl Receipt {
         let (status, offset, due) = match receipt.published {
             Published::Accepted { offset, due_ms } => (Acceptance::Accepted, offset, Some(DateTime(due_ms))),
             Published::Duplicate { offset } => (Acceptance::Duplicate, offset, None),
+            Published::KeyMoved => unreachable!("no receipt has a moved key"),
             Published::Refused(refusal) => return Err(refused(&refusal)),
         };
         let partition = Some(receipt.partition_id);
@@ -226,7 +227,7 @@ impl Receipt {
 }
 
 fn refused(refusal: &Refusal) -> Problem {
-    let code = match Rejection::from(refusal) {
+    let code = match refusal {
         Refusal::IdInTransaction => Code::IdInTransaction,
         Refusal::ExpiresTooEarly => return Problem::invalid("ttl", "the event would have expired already"),
         Refusal::PayloadTooLong { .. } | Refusal::MetaTooLong { .. } => Code::TooLarge,
@@ -256,8 +257,8 @@ impl<'de> Deserialize<'de> for State {
 
 #[cfg(test)]
 mod tests {
+    use super::refused;
     use chronon_core::events::Refusal;
-    use super::{Rejection, refused};
 
     #[test]
     fn an_id_in_a_transaction_is_a_conflict_and_not_a_full_topic() {

@@ -210,14 +210,13 @@ async fn endpoints(cx: &Context, topic: Option<String>) -> Result<Vec<Endpoint>,
 impl Endpoint {
     fn of(cx: &Context, topic: String, endpoint: catalog::Endpoint, breaker: Option<Breaker>) -> Self {
         let is_url = endpoint.topic().or(endpoint.origin()).is_none();
-        let secrets = endpoint.decoded_secrets();
-        let signed = !secrets.signing.is_empty();
+
         Self {
             topic,
             group: endpoint.group(),
             forbidden: is_url && !cx.gateway().poster.allows(&endpoint.target),
-            header_names: secrets.headers.into_iter().map(|(name, _)| name.to_owned()).collect(),
-            signed,
+            header_names: endpoint.secrets.headers.iter().map(|(name, _)| name.clone()).collect(),
+            signed: !endpoint.secrets.signing.is_empty(),
             name: endpoint.name,
             target: endpoint.target,
             concurrency: endpoint.concurrency,

@@ -288,7 +288,7 @@ impl TopicSettings {
             paused: config.is_paused,
             max_payload_bytes: config.payload_bytes_max,
             max_pending: Count(config.pending_max),
-            max_retained: Count(config.kept_max),
+            max_retained: Count(config.retention.number()),
             log: config.retention == Retention::Log,
             max_dead_letters: config.dead_max,
             dedup_window: span_text(config.dedup_window),
