@@ -24,6 +24,7 @@ impl Effects<'_> {
     ) {
         let role = fields.get(0).and_then(|fields| fields.schedule_role);
         let notes_copy = fields.get(0).is_some_and(|fields| fields.schedule_copied_ms.is_some());
+        let hastens = fields.get(0).is_some_and(|fields| fields.schedule_early_due.is_some());
         if matches!(role, Some(ScheduleRole::Standby | ScheduleRole::Pointer { .. })) {
             return;
         }
@@ -59,6 +60,10 @@ impl Effects<'_> {
             },
             _ => false,
         });
+        // A change first stores the schedule as it is, with an earlier due time for one occurrence.
+        if hastens && before == Some(&declared) && self.intents.any(|call| is_edit(call, place, name)) {
+            return;
+        }
         let is_caused = is_caused || before.is_some_and(|before| is_recount(before, &declared));
         self.require(is_caused, || format!("schedule {name} of {} has become {declared:?}", place.topic));
         self.ledger.schedules.entry((place.topic.clone(), name.to_owned())).or_default().push(declared);
@@ -171,6 +176,15 @@ pub(in super::super) fn has_parts(version: &Declared, call: &UpdateSchedule) -> 
         && call.ttl_ms.is_none_or(|ttl_ms| template.expires == Some(Expires::After(ttl_ms)))
         && call.job.as_ref().is_none_or(|job| **job == version.job.clone().unwrap_or_default())
         && with_changes(*options, call) == *options
+}
+
+fn is_edit(request: &Request, place: &Place, name: &str) -> bool {
+    match request {
+        Request::SetSchedule(call) => call.topic == place.topic && call.name == name,
+        Request::UpdateSchedule(call) => call.topic == place.topic && call.name == name,
+        Request::ScheduleWebhook(call) => call.id == name,
+        _ => false,
+    }
 }
 
 fn is_set_by(version: &Declared, call: &SetSchedule) -> bool {

@@ -105,11 +105,13 @@ impl Users {
         };
         let flows = self.some(2, |users| users.job_options().flow);
         let scopes = [None].into_iter().chain(flows.iter().map(|flow| Some(flow_hash(flow))));
-        let amount = |scope| Amount {
-            scope,
-            slots: self.pick(&[0, 1, 2, 7]),
-            rate_units: self.pick(&[0, 1, 1, 5]),
-            paced_for: Nanos::from_millis(self.pick(&[0, 0, 50, 400])),
+        let amount = |scope: Option<u64>| {
+            let slots = self.pick(&[0, 1, 2, 7]);
+            let rate_units = self.pick(&[0, 1, 1, 5]);
+            let pace_ms = self.pick(&[0, 0, 50, 400]);
+            // A pace would also hold a flow that has no limits, and no broker lends anything for such a flow.
+            let paced_for = Nanos::from_millis(if scope.is_some() { 0 } else { pace_ms });
+            Amount { scope, slots, rate_units, paced_for }
         };
         let amounts = scopes.map(amount).collect();
         let change = PortionChange { round: (self.at_ns / 2_000_000_000 + 1) * 100, direction, amounts };
