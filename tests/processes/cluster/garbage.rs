@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use chronon::client::events::{Events, NewEvent};
 use chronon_core::types::{ClusterId, NodeId};
+use chronon_lab::local_cluster::{CLUSTER, LocalCluster};
 use chronon_wire::handshake::write_offer;
 use chronon_wire::protocol::{CLIENTS, Hello};
 

@@ -3,6 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
+use chronon::client::Connector;
 use chronon_core::types::Protocol;
 use chronon_lab::local_cluster::LocalCluster;
 
