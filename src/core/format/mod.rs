@@ -1,13 +1,14 @@
 //! The stored forms of the model. An application's own `format` module encodes its commands.
 //!
-//! The public types of versions 0.1.0 and 0.2.0 cannot grow, so their *folded form* stores some data in a field
-//! that has another meaning. In the *tagged form* of schema 3, that data has fields of its own.
+//! The *folded form* of versions 0.1.0 and 0.2.0 stores some data in a field that has another meaning. Decoders
+//! unfold it once, so the running state has only the model. In the *tagged form* of schema 3, that data has fields of
+//! its own.
 //!
 //! | Model | Folded form |
 //! |---|---|
-//! | `PublishOutcome::KeyMoved` | `Refusal::NameTooLong` with a fixed text |
-//! | `Rejection::IdInTransaction` | `Refusal::TooManyIds` with the limit `u64::MAX` |
-//! | `Rejection::TooManyStaged` | `Refusal::TooManyPending` with the limit `u64::MAX` |
+//! | `Published::KeyMoved` | `Refusal::NameTooLong` with a fixed text |
+//! | `Refusal::IdInTransaction` | `Refusal::TooManyIds` with the limit `u64::MAX` |
+//! | `Refusal::TooManyStaged` | `Refusal::TooManyPending` with the limit `u64::MAX` |
 //! | `Retention::Log` | A `kept_max` of 2^53 - 1 |
 //! | `PartitionName` | `TOPIC`, or `TOPIC\0partition-POSITION` |
 //! | `EndpointSecrets` | The signing secrets, then `header:NAME:VALUE` for each header |
