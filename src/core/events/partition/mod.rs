@@ -212,7 +212,8 @@ impl Partition {
         self.next_offset += 1;
         self.references.add(stored.op);
         if let Some(expires) = expires {
-            self.expiries.insert(record.offset, expires);
+            let earlier = self.expiries.insert(record.offset, expires);
+            assert!(earlier.is_none(), "the new offset {offset} has no expiry yet");
         }
         self.keep_job(offset, event);
         let fate = self.wait(record, moment, agenda);
@@ -283,6 +284,8 @@ impl Partition {
         moment: Moment,
         agenda: &mut Agenda,
     ) -> u32 {
+        assert!(at <= moment.now, "an alarm does not fire early");
+        assert!(most > 0, "a wake-up that has no work left takes no alarm");
         let fired: Vec<_> = (0..most).map_while(|_| self.schedule.take_due(at)).collect();
         for some in fired.chunks(PREFETCH_MAX) {
             self.ids.prefetch_fates(some.iter().map(|due| due.record().name));
@@ -392,7 +395,8 @@ impl Partition {
         let mut group = Group::new(name.to_string(), options.clone(), start, moment.op);
         group.records_attempts = self.schema.has(Feature::Fates);
         group.follow_gaps(&self.gaps);
-        self.groups.insert(number, group);
+        let earlier = self.groups.insert(number, group);
+        assert!(earlier.is_none(), "a new consumer group takes no number of a retiring one");
         Ok(number)
     }
 
@@ -550,6 +554,7 @@ impl Partition {
 
     fn make_ready(&mut self, due: &schedule::Due, moment: Moment, agenda: &mut Agenda) -> Fate {
         let record = due.record();
+        assert!(record.due() <= moment.now, "event {} does not become ready early", record.offset);
         let expires = self.expiries.remove(&record.offset).map(at_ms);
         let job = self.jobs.take_pending(record.offset);
         let overlap = job.as_ref().map_or(Overlap::None, |job| self.overlap_of(job));
@@ -572,6 +577,7 @@ impl Partition {
 
     /// Schedules an event, or makes it ready if it is already due.
     fn wait(&mut self, record: Record, moment: Moment, agenda: &mut Agenda) -> Fate {
+        assert!(record.offset < self.next_offset, "a waiting event has an offset of this partition");
         let before = self.schedule.next();
         match self.schedule.accept(record, moment.now) {
             Some(due) => self.make_ready(&due, moment, agenda),

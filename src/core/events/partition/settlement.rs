@@ -104,6 +104,7 @@ impl Partition {
                 }
             });
         }
+        assert_eq!(results.len(), settlements.len(), "each settlement has one result");
         self.grant(Some(number), moment, agenda);
         let granted = after.map(|after| self.deliveries(number, member, after)).unwrap_or_default();
         let group = self.groups.get_mut(&number);
