@@ -594,8 +594,8 @@ impl Consumers {
 
     /// Checks that the reported group reflects the deletions, pauses and seeks in the log.
     pub(super) fn check_view(&self, view: &GroupView, compared: &mut Compared) -> Result<(), Broken> {
-        compared.paused = compared.paused + 1;
-        compared.generation = compared.generation + 1;
+        compared.paused += 1;
+        compared.generation += 1;
         if self.is_deleted {
             let what = format!(
                 "expected consumer group {} to be gone since its deletion at op {}, but it still exists",

@@ -146,11 +146,7 @@ impl Mix {
     /// Half of the mixes move rows to disk. Half run under schema 4, unless they have both jobs and such rows.
     fn start(self) -> Run {
         let has_runs = (self.seed >> 8).is_multiple_of(2) == self.theme.is_some();
-        // Grants pass over flows that have no portion of their limit, and may reach the rows on disk. A further wake-up
-        // then continues them, which `ApplyPure` does not allow.
-        let may_walk_to_disk = has_runs && self.theme.is_some();
-        let schema =
-            if may_walk_to_disk || (self.seed >> 4).is_multiple_of(2) { Schema(3) } else { Schema(4) };
+        let schema = if (self.seed >> 4).is_multiple_of(2) { Schema(3) } else { Schema(4) };
         Run::start(schema, has_runs.then(|| Tiering::new(self.seed, &lone_group("events"))))
     }
 

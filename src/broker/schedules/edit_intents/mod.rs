@@ -64,7 +64,7 @@ pub(crate) enum Repair {
 /// current version shows when an edit has committed.
 pub(crate) fn finish_edits(cx: &mut Context<'_>, topic: &str, schedule: &str) -> Step<()> {
     let holders = holder::list(cx, topic, schedule)?;
-    cx.each(&holders, |cx, holder| finish_edit(cx, holder)).map(drop)
+    cx.each(&holders, finish_edit).map(drop)
 }
 
 /// Publishes what an edit has dropped. Deletes the topic of its intents unless they are still needed.

@@ -239,9 +239,7 @@ pub(super) fn disposition(endpoint: &Endpoint, attempt: u32, arrival: Arrival) -
             let why = "an open transaction has its message id".to_owned();
             if is_last { Disposition::Term { why } } else { Disposition::Nack { rest: None, why } }
         }
-        Ok(Some(Published::Refused(rejection))) => {
-            Disposition::Term { why: Refusal::from(rejection).to_string() }
-        }
+        Ok(Some(Published::Refused(rejection))) => Disposition::Term { why: rejection.to_string() },
         Err(Refused::Invalid(fault)) => Disposition::Term { why: fault.why },
         Err(Refused::NotFound(why)) if is_last => Disposition::Term { why },
         Err(other) => Disposition::Nack { rest: None, why: other.to_string() },

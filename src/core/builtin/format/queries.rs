@@ -13,6 +13,7 @@ use crate::types::Blob;
 /// A query to one of the built-in applications.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
+#[expect(clippy::large_enum_variant, reason = "a query is encoded or answered at once, and never queued")]
 pub enum BuiltinQuery {
     /// Reads the balance of a bank account.
     Balance {

@@ -32,6 +32,10 @@ pub(in crate::events) struct Body<'a> {
 }
 
 /// A command, or the most frequent one without a copy of its events.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "one body is decoded at a time, and a box would allocate for each"
+)]
 pub(in crate::events) enum Content<'a> {
     Publish(PublishInPlace<'a>),
     Other(EventsCommand),

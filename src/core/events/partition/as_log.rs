@@ -181,9 +181,13 @@ impl Partition {
         let mut results = Vec::with_capacity(events.len());
         for (item, PlacedEvent { seq, timestamp, is_named, restored, statuses }) in (0..).zip(events) {
             let seq = self.skip_to(*seq);
-            results.push(
-                self.restore((restored, statuses), fields, Stored { item, ..first }, moment, agenda)?.into(),
-            );
+            results.push(self.restore(
+                (restored, statuses),
+                fields,
+                Stored { item, ..first },
+                moment,
+                agenda,
+            )?);
             self.log.times.note(seq, *timestamp);
             let is_record = fields.row(item).is_some_and(|row| row.fields.kafka_record.is_some());
             if is_record

@@ -53,11 +53,9 @@ impl Partition {
         }
         let stager = transaction.filter(|transaction| !self.appends_at_once(*transaction, batch));
         if transaction.is_some() && self.log.uncommitted.stretch_count() >= STAGED_MAX {
-            return Err(AppendError::Refused(Refusal::TooManyStaged.into()));
+            return Err(AppendError::Refused(Refusal::TooManyStaged));
         }
-        let duplicates = self
-            .check_batch(batch, stager, moment)
-            .map_err(|rejection| AppendError::Refused(rejection.into()))?;
+        let duplicates = self.check_batch(batch, stager, moment).map_err(AppendError::Refused)?;
         let (base, mut marks) = (self.backlog.next_seq(), batch.marked.iter().peekable());
         for (index, &(key, bytes)) in (0..).zip(&batch.records) {
             let mark = marks.next_if(|mark| mark.index == index);

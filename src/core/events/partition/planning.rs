@@ -174,7 +174,7 @@ impl Partition {
                 planned.push(event.name.clone());
                 dues.push(due_ms);
             }
-            published.push(result.into());
+            published.push(result);
         }
         dues.order();
         // Asking for the next plan halfway leaves the planner enough time. A rule with no more

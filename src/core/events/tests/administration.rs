@@ -376,7 +376,7 @@ fn restored_ids_keep_their_original_dedup_window() {
         accepted_at: Timestamp::from_nanos(accepted_ms * MS),
         end,
     };
-    let names = vec![
+    let names = [
         past("b", now_ms - 100, PastEnd::Settled),
         past("c", now_ms - 400, PastEnd::Expired),
         past("d", now_ms - 1000, PastEnd::Settled),

@@ -124,10 +124,7 @@ fn a_forward_that_arrived_before_the_fence_does_not_move() {
     parent.ask(forward(&old, 0)).expect("a valid command");
     fence(&mut parent, HALF);
     assert_eq!(parent.ask(forward(&old, 0)), Ok(EventsAnswer::Forwarded(vec![None])));
-    assert_eq!(
-        parent.ask(forward(&new, 1)),
-        Ok(EventsAnswer::Forwarded(vec![Some(Published::KeyMoved.into())]))
-    );
+    assert_eq!(parent.ask(forward(&new, 1)), Ok(EventsAnswer::Forwarded(vec![Some(Published::KeyMoved)])));
 }
 
 #[test]
