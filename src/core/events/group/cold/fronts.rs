@@ -68,7 +68,7 @@ impl Group {
 
     fn front_of_lanes(&self, level: u8, room: usize, endings: &Endings) -> Vec<u64> {
         let flows = &self.jobs.flows;
-        let in_turn = flows.turns[usize::from(level)].values().copied().take(room);
+        let in_turn = self.flows_in_turn(level, room);
         let Some(burst) = self.flow_burst() else { return flows.in_rounds(level, in_turn, room, room) };
         // A flow at its limit leaves its turns to the others, and one that waits may get a turn.
         let running = endings.deliveries.iter().filter_map(|seq| self.jobs.running.get(seq));
@@ -77,6 +77,19 @@ impl Group {
         let stopping = endings.deliveries.iter().filter_map(|seq| self.jobs.stopping.get(seq));
         woken.extend(stopping.map(|stopping| stopping.flow));
         flows.in_rounds(level, in_turn.chain(woken), room.min(usize_of(burst)), usize_of(STEPS_MAX.into()))
+    }
+
+    /// Returns the flows of a level whose turn comes within `room` grants. A flow that has no portion of a divided
+    /// limit keeps its turn until a grant finds that out, which uses no credit.
+    fn flows_in_turn(&self, level: u8, mut room: usize) -> impl Iterator<Item = u64> {
+        let turns = self.jobs.flows.turns[usize::from(level)].values().copied();
+        turns.take(usize_of(STEPS_MAX.into())).take_while(move |flow| {
+            let Some(less) = room.checked_sub(1) else { return false };
+            if self.jobs.division.is_none() || !self.is_at_limit(*flow) {
+                room = less;
+            }
+            true
+        })
     }
 
     fn hot_again(&self) -> impl Iterator<Item = Queued> {
