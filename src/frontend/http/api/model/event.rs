@@ -268,7 +268,7 @@ mod tests {
             (Refusal::TooManyStaged, 429, "topic_full"),
         ];
         for (rejection, status, code) in cases {
-            let problem = serde_json::to_value(refused(&rejection.into())).unwrap();
+            let problem = serde_json::to_value(refused(&rejection)).unwrap();
             assert_eq!(problem["status"], status);
             assert_eq!(problem["code"], code);
             assert_eq!(problem["retry"], "later");
