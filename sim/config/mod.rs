@@ -3,7 +3,6 @@
 //! A seed draws a configuration at random, and a scenario file states one.
 
 mod brokers;
-mod build;
 mod calm;
 mod changes;
 mod consensus;
@@ -32,11 +31,11 @@ use chronon_core::types::{GroupId, GroupInit, Nanos, NodeId, Protocols};
 use crate::env::disk::DiskModel;
 use crate::env::net::NetModel;
 use crate::env::sink::SinkModel;
+pub use crate::faults::build::Build;
 use crate::faults::changes::Change;
 use crate::faults::plan::kind::Fault;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 pub use brokers::{BrokerSetup, TimedPublish};
-pub use build::Build;
 pub use calm::CalmTrial;
 pub use cron::{Cron, SimZone};
 pub(crate) use features::{Feature, profile_option};

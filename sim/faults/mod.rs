@@ -1,5 +1,6 @@
 //! Fault plans and membership changes, drawn from a seed or read from a scenario.
 
+pub(crate) mod build;
 pub mod changes;
 pub mod message_replay;
 pub mod plan;

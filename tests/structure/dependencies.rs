@@ -166,9 +166,9 @@ fn the_broker_links_no_runtime_and_no_protobuf() {
 #[test]
 fn only_the_pure_crates_make_commands() {
     let mut names = command_types();
-    assert!(names.len() >= 8, "only found {names:?}");
+    assert!(names.contains("EventsCommand") && names.contains("CatalogCommand"), "only found {names:?}");
     names.extend(
-        ["PublishInPlace", "EventsQuery", "FateQuery", "MembershipChange::", "members::to_"]
+        ["PublishInPlace", "EventsQuery", "command::", "MembershipChange::", "members::to_"]
             .map(String::from),
     );
     let files = ["src/server", "src/frontend", "src/kafka", "src/cli"].map(rust_files).concat();
@@ -200,8 +200,9 @@ fn command_types() -> BTreeSet<String> {
     for path in rust_files("src/core").iter().filter(|path| !path.starts_with(root().join("src/core/demos")))
     {
         let source = read(path);
-        let enums =
-            source.lines().filter_map(|line| line.strip_prefix("pub enum ")?.split([' ', '<']).next());
+        let enums = source
+            .lines()
+            .filter_map(|line| line.trim_start().strip_prefix("pub enum ")?.split([' ', '<']).next());
         names.extend(enums.filter(|name| name.ends_with("Command") && *name != "Command").map(str::to_owned));
     }
     names

@@ -5,8 +5,8 @@ use chronon_core::types::NodeId;
 
 use super::kind::{Fault, FaultKind};
 use super::{Aim, Damage, Misread};
-use crate::config::Build;
 use crate::env::net::{DropRule, Endpoint, MessageKind};
+use crate::faults::build::Build;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 

@@ -9,8 +9,8 @@ use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::NodeId;
 
 use super::{Aim, Damage, Misread};
-use crate::config::Build;
 use crate::env::net::{DropRule, Endpoint, RaftKind};
+use crate::faults::build::Build;
 use crate::faults::roles::{end_text, naming_roles, node_at, node_text, nodes_of_rule};
 use crate::faults::staged::{Moment, Strike, Target, word_of};
 use crate::time::WorldTime;

@@ -9,19 +9,18 @@ use chronon_core::catalog::{
 };
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{Encoding, EventsAnswer, EventsCommand, NAME_BYTES_MAX, TopicConfig};
+use chronon_core::events::{NAME_BYTES_MAX, TopicConfig};
 use chronon_core::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::placement::PlacementError;
 use chronon_core::types::{GroupId, NODE_REPLICAS_MAX, Op};
 
 use super::schema::seek_newest_schema;
-use crate::api::{DeletedCounts, Field, KnownTopic, Partition, Refused, error_text};
-use crate::cluster::objects;
+use crate::api::{Field, KnownTopic, Refused, error_text};
 use crate::format::blamed_field;
 use crate::scheduler::Failure;
 use crate::shared::Shared;
-use crate::task::{Catch, Context, Next, Step, refused};
+use crate::task::{Context, Next, Step, refused};
 use crate::units::{u64_of, usize_of};
 
 /// Topics by name.
@@ -231,58 +230,9 @@ pub(super) fn remember(cx: &mut Context<'_>, op: Op, entry: TopicEntry) -> Step<
     })
 }
 
-fn execute(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<Topic> {
+pub(super) fn execute(cx: &mut Context<'_>, name: &str, command: &CatalogCommand) -> Step<Topic> {
     let (_, answer) = submit(cx, &command.clone().into())?.map_err(|failure| refused(&failure))?;
     Ok(changed_entry(name, answer)?.topic)
-}
-
-/// Removes the partitions of a deleted topic, then frees its name. This is idempotent.
-pub(crate) fn finish_deletion(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Step<DeletedCounts> {
-    let deleted = close_partitions(cx, topic)?;
-    // A query only names its topic, and a new topic of this name has other partitions. So the
-    // other brokers get time to drop this one from their caches.
-    if cx.once(|shared| shared.status.nodes.len() > 1)? {
-        cx.sleep(cx.config().timeouts.reconcile * 2)?;
-    }
-    free_name(cx, topic).map(|()| deleted)
-}
-
-pub(crate) fn close_partitions(cx: &mut Context<'_>, topic: &Arc<KnownTopic>) -> Step<DeletedCounts> {
-    let id = topic.topic.number;
-    let mut deleted = DeletedCounts::default();
-    let close = |partition: &Partition| {
-        Encoding::default().encode(EventsCommand::Close { topic: partition.name(), id })
-    };
-    for closed in
-        cx.execute_each(&cx.placement().planned_partitions(topic), |partition| partition.group, close)?.iter()
-    {
-        match closed.as_ref().map_err(refused)? {
-            EventsAnswer::Closed { scheduled, ready, dead } => {
-                deleted.scheduled += scheduled;
-                deleted.ready += ready;
-                deleted.dead += dead;
-            }
-            other => return Err(Refused::unexpected(other).into()),
-        }
-    }
-    if topic.layout.dedicated.is_some() && cx.once(|shared| shared.router.objects.settings.is_some())? {
-        cx.each(&cx.placement().planned_partitions(topic), |cx, partition| {
-            if partition.is_first_in_group {
-                objects::delete_all(cx, partition.group)?;
-            }
-            Ok(())
-        })?;
-    }
-    Ok(deleted)
-}
-
-pub(crate) fn free_name(cx: &mut Context<'_>, topic: &KnownTopic) -> Step<()> {
-    let removal = CatalogCommand::Remove { name: topic.name.clone(), number: topic.topic.number };
-    match execute(cx, &topic.name, &removal).catch()? {
-        // Another broker may have finished first.
-        Ok(_) | Err(Refused::NotFound(_)) => Ok(()),
-        Err(error) => Err(error.into()),
-    }
 }
 
 fn list_as(cx: &mut Context<'_>, freshness: Freshness) -> Step<Listing> {

@@ -1,9 +1,11 @@
 //! Procedures on topics and partitions, which all calls and controllers build on.
 
 mod catalog;
+mod deletion;
 mod endpoint_groups;
 mod jobs;
 mod logs;
+pub(crate) mod objects;
 mod outage;
 mod partition;
 mod publish;
@@ -17,10 +19,11 @@ mod update;
 mod webhooks;
 
 pub(crate) use catalog::{
-    GROUP_PARTITIONS_MAX, catalog_refusal, change, change_layout, check_new, check_partitions,
-    close_partitions, create, existing, find, find_entry, finish_deletion, free_name, get, get_uncached,
-    is_malformed, list, list_stale, list_with_prefix, named_or_all,
+    GROUP_PARTITIONS_MAX, catalog_refusal, change, change_layout, check_new, check_partitions, create,
+    existing, find, find_entry, get, get_uncached, is_malformed, list, list_stale, list_with_prefix,
+    named_or_all,
 };
+pub(crate) use deletion::{close_partitions, finish_deletion, free_name};
 pub(crate) use endpoint_groups::{alter_endpoint_groups, endpoint_group_differs, reconcile_endpoint_group};
 pub(crate) use jobs::{ask_history, divide_limits, workloads};
 pub(crate) use logs::{

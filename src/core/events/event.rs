@@ -11,6 +11,7 @@ use core::fmt;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::JobOptions;
 use crate::events::api::planning::{EarlyDue, ScheduleRole, ScheduleTerms};
+use crate::events::api::split::SplitKey;
 use crate::events::api::values::{Due, Expires, NewEvent};
 use crate::events::name::EventName;
 use crate::types::{Blob, Timestamp};
@@ -164,6 +165,11 @@ impl<'a> EventRef<'a> {
     pub fn flow(&self) -> &'a str {
         self.job().map_or("", |job| &job.flow)
     }
+
+    /// See [`EventData::split_key`].
+    pub fn split_key(&self) -> SplitKey {
+        SplitKey::new(self.ordering_key, self.partition_key, self.job(), self.message_id)
+    }
 }
 
 impl OptionalFields {
@@ -244,6 +250,11 @@ impl EventData {
     /// Returns true if the meta has all pairs of a filter.
     pub fn matches(&self, filter: &[(String, String)]) -> bool {
         filter.iter().all(|pair| self.meta.contains(pair))
+    }
+
+    /// Returns the part that decides whether a split moves the event.
+    pub fn split_key(&self) -> SplitKey {
+        self.borrowed().split_key()
     }
 }
 

@@ -73,18 +73,16 @@ use crate::types::{GroupInit, Nanos, Op, Timestamp};
 use agenda::Agenda;
 pub use api::answer::{Deliveries, Delivery, EventsAnswer, Published, Settled, answer};
 pub use api::command::{EventsCommand, SettleNotes, Succession, command};
-pub use api::declared::DeclaredTask;
 pub use api::error::{EventsError, Refusal, check_name};
 pub use api::fate_view::{Activity, FateReport, GroupActivity, NamedEvents, StagedPage, StagedRow, Statuses};
 pub use api::history::{HistoryCommand, HistoryObject, HistoryView, UnusedObjects};
-pub use api::inventory::{Inventory, PartitionFacts, Payloads};
 pub use api::job_values::{
     AttemptDetail, CancelledEvent, CancelledStage, EventOutcome, EventPlace, GroupJobs, Notice, NoticePage,
     NoticeSubject, StagedAckRow, WrittenNotice,
 };
 pub use api::jobs::{
-    AttemptReport, BadOption, GroupLimits, JobOptions, NamedLimit, PRIORITY_LOWEST, RESULT_BYTES_MAX, Rate,
-    Share, TRACE_BYTES_MAX, WORKER_BYTES_MAX,
+    AttemptReport, BadOption, DeclaredTask, GroupLimits, JobOptions, NamedLimit, PRIORITY_LOWEST,
+    RESULT_BYTES_MAX, Rate, Share, TRACE_BYTES_MAX, WORKER_BYTES_MAX,
 };
 pub use api::log_values::{
     AppendError, Grace, HoldChange, LogId, MarkedRecord, PlacedEvent, ProducerSequence, RECORDS_MAX,
@@ -111,8 +109,8 @@ pub use api::values::{
     Stored,
 };
 pub use api::view::{
-    DeadView, DeliveryState, EventState, EventView, GroupView, Held, HeldPlace, KeptFrom, KeptView,
-    PartitionView, RecurringView, ScheduledView,
+    DeadView, DeliveryState, EventState, EventView, GroupView, Held, HeldPlace, Inventory, KeptFrom,
+    KeptView, PartitionFacts, PartitionView, Payloads, RecurringView, ScheduledView,
 };
 pub use event::{
     EventData, EventOrigin, EventRef, FieldRow, FieldTable, OptionalFields, RecordParts, WebhookTerms,

@@ -7,7 +7,7 @@ use core::ops::Bound;
 
 use super::EventsState;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::api::inventory::{Inventory, PartitionFacts};
+use crate::events::api::view::{Inventory, PartitionFacts};
 use crate::model::{Feature, NUMBERS_SKIPPED, PartitionName, UNFINISHED_MAX};
 
 /// The start of the partitions that lost entries may have opened.

@@ -10,7 +10,7 @@
 use core::ops::Bound;
 
 use crate::collections::PersistentMap;
-use crate::events::api::inventory::Payloads;
+use crate::events::api::view::Payloads;
 use crate::types::Op;
 
 /// The number of references to each span of the log.

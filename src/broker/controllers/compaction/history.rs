@@ -21,12 +21,12 @@ use chronon_core::types::{Archiving, Blob, GroupId, Op};
 
 use super::references::held;
 use crate::api::Refused;
-use crate::cluster::objects;
 use crate::format::history::{encode, stored_bytes};
 use crate::io::{HistorySettings, NodeReply, NodeRequest, ObjectRequest};
 use crate::shared::Shared;
 use crate::task::{Context, Next, Step};
 use crate::topics;
+use crate::topics::objects;
 use crate::units::{u64_of, usize_of};
 
 /// The controller's memory. A new primary starts without it.

@@ -5,9 +5,8 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::answer::{EventsAnswer, answer};
-use super::declared::DeclaredTask;
 use super::job_values::{EventPlace, WrittenNotice};
-use super::jobs::{AttemptReport, GroupLimits, Share};
+use super::jobs::{AttemptReport, DeclaredTask, GroupLimits, Share};
 use super::log_values::{
     Grace, HoldChange, LogId, PlacedEvent, RecordBatch, RecordChange, Saving, StagedPart,
 };

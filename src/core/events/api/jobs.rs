@@ -261,3 +261,38 @@ const KEY_RANGE: &str = "at most 255 bytes long";
 const COUNT_MAX: u32 = 1_000_000;
 const SECOND: Nanos = Nanos::from_secs(1);
 const SPAN_MAX: Nanos = Nanos::from_secs(365 * 24 * 3600);
+
+/// The priority and the flow that a consumer group gives to the calls of a task that have none of their own.
+#[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
+#[bincode(crate = "crate::codec::wire")]
+pub struct DeclaredTask {
+    /// The task.
+    pub name: String,
+    /// As in [`JobOptions`].
+    pub priority: Option<u8>,
+    /// As in [`JobOptions`].
+    pub flow: String,
+}
+
+impl DeclaredTask {
+    /// Validates the tasks of one consumer group.
+    ///
+    /// # Errors
+    /// The first value that is out of its range.
+    pub fn check_all(tasks: &[Self]) -> Result<(), BadOption> {
+        require(tasks.len() <= DECLARED_TASKS_MAX, "tasks", "at most 1,000")?;
+        let mut names = BTreeSet::new();
+        for task in tasks {
+            require((1..=KEY_BYTES_MAX).contains(&task.name.len()), "tasks", "named by 1 to 255 bytes")?;
+            require(names.insert(&task.name), "tasks", "named once each")?;
+            task.options().check()?;
+        }
+        Ok(())
+    }
+
+    pub(in crate::events) fn options(&self) -> JobOptions {
+        JobOptions { priority: self.priority, flow: self.flow.clone(), ..JobOptions::default() }
+    }
+}
+
+const DECLARED_TASKS_MAX: usize = 1000;

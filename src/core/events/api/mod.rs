@@ -2,11 +2,9 @@
 
 pub(super) mod answer;
 pub(super) mod command;
-pub(super) mod declared;
 pub(super) mod error;
 pub(super) mod fate_view;
 pub(super) mod history;
-pub(super) mod inventory;
 pub(super) mod job_values;
 pub(super) mod jobs;
 pub(super) mod log_values;

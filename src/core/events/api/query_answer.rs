@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 
 use super::answer::Deliveries;
 use super::fate_view::{Activity, FateReport, NamedEvents, StagedPage, Statuses};
-use super::inventory::{Inventory, Payloads};
 use super::job_values::{EventOutcome, GroupJobs, NoticePage, StagedAckRow};
 use super::jobs::GroupLimits;
 use super::log_values::{LogId, Saving};
@@ -17,8 +16,8 @@ use super::trail::EventTrail;
 use super::typed::replies;
 use super::values::{Ending, PastName};
 use super::view::{
-    DeadView, EventView, Held as HeldPayload, HeldPlace, KeptView, PartitionView, RecurringView,
-    ScheduledView,
+    DeadView, EventView, Held as HeldPayload, HeldPlace, Inventory, KeptView, PartitionView, Payloads,
+    RecurringView, ScheduledView,
 };
 use crate::events::api::history::{HistoryObject, HistoryView, UnusedObjects};
 use crate::model::PartitionName;

@@ -12,7 +12,6 @@ use alloc::string::String;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::JobOptions;
 use crate::events::api::values::{GrantId, GroupOptions, NewEvent};
-use crate::events::event::{EventData, EventRef};
 use crate::events::name::NameHash;
 use crate::types::Hash;
 
@@ -79,20 +78,6 @@ impl SplitKey {
         // The first bytes of this hash choose among a topic's original partitions.
         let [.., low, high] = *Hash::of(key.unwrap_or(unkeyed).as_bytes()).as_bytes();
         Self { bits: u16::from_le_bytes([low, high]), is_keyed: key.is_some() }
-    }
-}
-
-impl EventData {
-    /// Returns the part that decides whether a split moves the event.
-    pub fn split_key(&self) -> SplitKey {
-        self.borrowed().split_key()
-    }
-}
-
-impl EventRef<'_> {
-    /// See [`EventData::split_key`].
-    pub fn split_key(&self) -> SplitKey {
-        SplitKey::new(self.ordering_key, self.partition_key, self.job(), self.message_id)
     }
 }
 

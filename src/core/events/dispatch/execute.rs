@@ -5,9 +5,9 @@ use core::iter::repeat;
 
 use crate::events::api::answer::{EventsAnswer, Settled};
 use crate::events::api::command::{EventsCommand, SettleNotes, Succession};
-use crate::events::api::declared::DeclaredTask;
 use crate::events::api::error::{EventsError, check_name};
 use crate::events::api::job_values::NoticeSubject;
+use crate::events::api::jobs::DeclaredTask;
 use crate::events::api::portions::SCOPES_MAX;
 use crate::events::api::split::SPLIT_DEPTH_MAX;
 use crate::events::api::values::{GrantId, Stored};

@@ -7,7 +7,7 @@ use alloc::borrow::Cow;
 
 use super::Group;
 use crate::collections::PersistentMap;
-use crate::events::api::declared::DeclaredTask;
+use crate::events::api::jobs::DeclaredTask;
 use crate::events::job_state::{Job, task_hash};
 
 impl Group {

@@ -10,9 +10,8 @@ use core::ops::{Bound, Range};
 
 use crate::events::EventsState;
 use crate::events::agenda::Agenda;
-use crate::events::api::inventory::Payloads;
 use crate::events::api::values::{Carried, Holder, Stored};
-use crate::events::api::view::{Held, HeldPlace};
+use crate::events::api::view::{Held, HeldPlace, Payloads};
 use crate::events::backlog::Ready;
 use crate::events::partition::Partition;
 use crate::events::schedule::Slot;

@@ -17,7 +17,7 @@ use self::rows::{Holder, ScheduledRow};
 use super::Partition;
 use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
-use crate::events::api::inventory::Payloads;
+use crate::events::api::view::Payloads;
 use crate::events::backlog::Stage;
 use crate::events::backlog::cold::{ColdPart, ColdPartKey};
 use crate::events::ids::{ColdIds, Fate};

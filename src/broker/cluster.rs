@@ -1,7 +1,5 @@
 //! Procedures that act on consensus groups through the nodes' status reports and admin requests.
 
-pub(crate) mod objects;
-
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -6,20 +6,21 @@ use chronon_core::events::{HistoryCommand, HistoryObject, UnusedObjects, command
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 
+use super::partition::group_command;
+use super::queries::ask_group;
 use crate::api::Refused;
 use crate::io::ObjectRequest;
 use crate::report::Report;
 use crate::task::{Context, Next, Step};
-use crate::topics;
 
-/// Examines the next objects that end after an op. The group must have schema 3.
+/// Examines the next objects that end after an op.
 pub(crate) fn unused(
     cx: &mut Context<'_>,
     group: GroupId,
     freshness: Freshness,
     after: Op,
 ) -> Step<Arc<UnusedObjects>> {
-    topics::ask_group(cx, group, freshness, query::UnusedObjects(after))
+    ask_group(cx, group, freshness, query::UnusedObjects(after))
 }
 
 /// Deletes unused objects, and removes them from the list.
@@ -50,7 +51,7 @@ pub(crate) fn delete_all(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
 
 /// Returns true if the command has had its effect.
 pub(crate) fn execute(cx: &mut Context<'_>, group: GroupId, command: HistoryCommand) -> Step<bool> {
-    let has_effect = topics::group_command(cx, group, &command::History(command.clone()))?;
+    let has_effect = group_command(cx, group, &command::History(command.clone()))?;
     if has_effect {
         cx.report(Report::History { group, command })?;
     }
