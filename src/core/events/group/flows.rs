@@ -158,6 +158,11 @@ impl Flows {
         }
     }
 
+    /// Returns true if a lane has events and no turn.
+    pub(super) fn is_parked(&self, lane: Lane) -> bool {
+        !self.tickets.contains_key(&lane) && self.has_events(lane)
+    }
+
     pub(super) fn park(&mut self, flow: u64) {
         (0..PRIORITY_LOWEST).for_each(|level| self.delist(Lane { flow, level }));
     }

@@ -94,10 +94,14 @@ impl Group {
     }
 
     pub(super) fn queue_in_lane(&mut self, seq: u64, place: Place) {
+        // Once its limit is gone, such a lane wakes when a broker ends the loan. Its first event may be on disk, and
+        // the entry that adds this one has not loaded it.
+        let awaits_broker =
+            self.jobs.loans.contains_key(&place.lane.flow) && self.jobs.flows.is_parked(place.lane);
         self.jobs.flows.insert(seq, place);
         if self.is_at_limit(place.lane.flow) {
             self.park(place.lane.flow);
-        } else {
+        } else if !awaits_broker {
             self.jobs.flows.enlist(place.lane);
         }
     }
