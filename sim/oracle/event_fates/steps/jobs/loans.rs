@@ -21,6 +21,8 @@ pub(super) struct Loans {
     are_all_dependent: bool,
     /// True after the partition has got another position, which no broker gives it.
     has_moved: bool,
+    /// The `original_count` and the position under each limit of flows that the current entry has replaced.
+    replaced: Vec<(u32, u32)>,
 }
 
 impl Loans {
@@ -44,6 +46,9 @@ impl Loans {
     }
 
     pub(super) fn limit(&mut self, limits: &GroupLimits, position: u32) {
+        if self.whole != (0, 0) {
+            self.replaced.extend(self.original_count.map(|count| (count, self.position)));
+        }
         self.has_moved |= position != self.position && !self.moved.is_empty();
         self.position = position;
         self.whole = (limits.flow_concurrency.unwrap_or(0), limits.flow_rate.map_or(0, Rate::units));
@@ -69,12 +74,16 @@ impl Loans {
 
     /// Records the flows that have events after an entry. `is_whole` is false if there may be others.
     pub(super) fn note_flows(&mut self, flows: impl Iterator<Item = String>, is_whole: bool) {
-        if self.original_count.is_none() || self.whole == (0, 0) {
+        let mut places = std::mem::take(&mut self.replaced);
+        if self.whole != (0, 0) {
+            places.extend(self.original_count.map(|count| (count, self.position)));
+        }
+        if places.is_empty() {
             return;
         }
         self.are_all_dependent |= !is_whole;
-        let foreign = Vec::from_iter(flows.map(|flow| flow_hash(&flow)).filter(|hash| !self.is_home(*hash)));
-        self.dependent.extend(foreign);
+        let is_foreign = |hash: &u64| places.iter().any(|place| !is_home_at(*place, *hash));
+        self.dependent.extend(flows.map(|flow| flow_hash(&flow)).filter(is_foreign));
     }
 
     pub(super) fn may_hold(&self, flow: &str) -> bool {
@@ -97,7 +106,10 @@ impl Loans {
     }
 
     fn is_home(&self, hash: u64) -> bool {
-        self.original_count
-            .is_none_or(|count| count > 0 && hash % u64::from(count) == u64::from(self.position))
+        self.original_count.is_none_or(|count| is_home_at((count, self.position), hash))
     }
+}
+
+fn is_home_at((original_count, position): (u32, u32), hash: u64) -> bool {
+    original_count > 0 && hash % u64::from(original_count) == u64::from(position)
 }
