@@ -21,7 +21,7 @@
 //! | `names` | The topics, consumer groups and endpoints that users create |
 //! | `fields` | Readers of deliveries and posts |
 //!
-//! Whatever must happen eventually must happen in the first three quarters of the healing time.
+//! The liveness oracles give the cluster the first three quarters of the healing time.
 //!
 //! # Gaps
 //!

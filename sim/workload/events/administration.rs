@@ -81,7 +81,8 @@ impl EventClients {
                 pauses: false,
             };
         }
-        let (topic, consumers) = (PartitionName::from(*draw.pick(&TOPICS)), (*draw.pick(&GROUPS)).to_owned());
+        let topic = PartitionName::from(*draw.pick(&TOPICS));
+        let consumers = (*draw.pick(&GROUPS)).to_owned();
         match draw.below(12) {
             10 => {
                 let is_paused = draw.below(4) > 0;

@@ -399,8 +399,8 @@ fn send(
     prepared: &[Prepared],
     revision_max: Option<u64>,
 ) -> Step<Vec<Published>> {
-    topics::require_schema_for(cx, partition.group, prepared.iter().map(|one| &one.event))?;
-    if prepared.iter().any(|one| one.seq.is_some()) {
+    topics::require_schema_for(cx, partition.group, prepared.iter().map(|row| &row.event))?;
+    if prepared.iter().any(|row| row.seq.is_some()) {
         if holds::is_queue(partition) {
             topics::hold_all(cx, partition)?;
         }
@@ -420,7 +420,7 @@ fn send(
         return Ok(topics::answer_to::<command::RestoreLog>(reply)?);
     }
     let encode = |packer: &mut Packer| {
-        let events = prepared.iter().map(|one| (one.restored(packer), one.statuses.clone())).collect();
+        let events = prepared.iter().map(|row| (row.restored(packer), row.statuses.clone())).collect();
         command::Restore { topic: partition.name(), events }
     };
     let body = |encoding| packed(Encoding { revision_max, ..encoding }, encode);

@@ -226,7 +226,8 @@ pub(crate) fn resolve_in(
     letters: Vec<u64>,
     resolution: Resolution,
 ) -> Step<u32> {
-    let (topic, group) = (partition.name(), group.to_owned());
+    let topic = partition.name();
+    let group = group.to_owned();
     match resolution {
         Resolution::Redrive => topics::command(cx, partition, &command::Redrive { topic, group, letters }),
         Resolution::Discard => topics::command(cx, partition, &command::Discard { topic, group, letters }),

@@ -190,7 +190,8 @@ fn read_rows(
     filter: &EventFilter,
     last: Option<Mark>,
 ) -> Step<Option<(Vec<Row>, Mark)>> {
-    let (topic, from) = (partition.name(), last.map_or(0, |mark| mark.number + 1));
+    let topic = partition.name();
+    let from = last.map_or(0, |mark| mark.number + 1);
     // A list of dead letters has no due times.
     let needs_due_times = filter.due_from_ms.or(filter.due_before_ms).is_some();
     let query = match status {

@@ -162,7 +162,8 @@ fn unplanned_count(
     }
     let entry = cx.holder(group, view.made, [], Patience::Full)?;
     let command = entry.command(view.made.index).and_then(|body| EventsCommand::decode(body.as_slice()).ok());
-    Ok(after_ms.filter(|_| !matches!(command, Some(EventsCommand::Declare(_)))))
+    let is_declaration = matches!(command, Some(EventsCommand::Declare(_)));
+    Ok(if is_declaration { None } else { after_ms })
 }
 
 /// Returns the start of a count to which the planner goes back, if a command of schema 2 stores it at `now_ms`.

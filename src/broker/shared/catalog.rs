@@ -258,7 +258,8 @@ mod tests {
         let placement = placement();
         let (wide, narrow) = (topic_with("a", 7, 1000), topic_with("a", 8, 2));
         for (position, partition) in placement.partitions(&wide).into_iter().enumerate() {
-            let (group, name) = (partition.group, partition.name());
+            let group = partition.group;
+            let name = partition.name();
             assert_eq!((name.topic.as_str(), name == "a".into()), ("a", position < 3));
             assert_eq!(placement.partition_in(&wide, group, &name), Some(partition));
             assert!(position < 3 || placement.partition_in(&narrow, group, &name).is_none());

@@ -97,7 +97,7 @@ pub(super) fn has_newest_schema(cx: &mut Context<'_>, group: GroupId) -> Step<bo
     Ok(is_newest)
 }
 
-/// A broker that has just started has not learned of the upgrade yet, and would ask for an older schema.
+/// Refreshes the broker's view of the catalog's schema, which is out of date just after its start.
 fn refresh_catalog_schema(cx: &mut Context<'_>) -> Step<()> {
     if cx.once(|shared| shared.is_placed() && !shared.placed.catalog_schema.has(Feature::NEWEST))?
         && let Some(schema) = catalog_schema(cx)?

@@ -417,8 +417,8 @@ fn meta_bytes(event: &NewEvent) -> usize {
 /// A log counts from a record's timestamp, but keeps one that arrives too old for five minutes.
 fn has_aged(row: &KeptView, change: &Change<'_>) -> bool {
     let now = change.step.now;
-    let timestamp =
-        change.history().timestamps.get(&row.offset).filter(|_| change.config.retention == Retention::Log);
+    let is_log = change.config.retention == Retention::Log;
+    let timestamp = if is_log { change.history().timestamps.get(&row.offset) } else { None };
     match change.config.retain_age.zip(timestamp) {
         Some((age, timestamp)) => {
             timestamp.saturating_add(age.as_nanos()) <= now

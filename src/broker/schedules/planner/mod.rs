@@ -56,7 +56,7 @@ pub(crate) fn run(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     Ok(())
 }
 
-/// Moves the schedules that the planners have passed over, and finishes the edits of older schemas. A
+/// Moves the schedules that the planners have passed over, and finishes the edits that stored data holds. A
 /// planner must not wait for other groups itself.
 pub(crate) fn finish_changes(cx: &mut Context<'_>) -> Step<()> {
     cx.repeat(Sightings::default(), |cx, sightings| {

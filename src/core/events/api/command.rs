@@ -409,7 +409,7 @@ requests! {
     }
 }
 
-/// What a settlement may say beside its disposition. Each list may be empty.
+/// The details that a consumer sends with its settlements. Each list may be empty.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct SettleNotes {
     /// For each settlement, true if it is an `Ack` for an event that a filter left out.
