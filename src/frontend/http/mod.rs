@@ -7,8 +7,10 @@ mod console;
 mod probes;
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::io;
 use std::net::TcpListener;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -72,6 +74,7 @@ pub fn start_with_api(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let api = Arc::new(Api::new(api, max));
     let probes = probes::router(status, metrics, Arc::clone(&api));
+    let of_connections = Arc::clone(&api);
     let answer = move |Extension(client): Extension<Arc<Client>>, request: Request| {
         let api = Arc::clone(&api);
         async move {
@@ -81,7 +84,7 @@ pub fn start_with_api(
             }
         }
     };
-    let serve = serve(listener, tls, probes.fallback(answer), max);
+    let serve = serve(listener, tls, probes.fallback(answer), of_connections, max);
     thread::Builder::new().name("http".to_owned()).spawn(move || {
         let Err(error) = runtime.block_on(serve);
         tracing::error!(%error, "the HTTP server has stopped, so this node serves no health checks, metrics or HTTP API \
@@ -94,6 +97,7 @@ async fn serve(
     listener: TcpListener,
     tls: Option<(ServerTls, GatewayMetrics)>,
     router: Router,
+    api: Arc<Api>,
     max: usize,
 ) -> io::Result<Infallible> {
     let mut listening = Listening::new(listener, "HTTP", max)?;
@@ -103,13 +107,25 @@ async fn serve(
         while let Some(stream) = incoming.try_next().await? {
             let (accepted, _) = stream.get_ref();
             let client = Client::over_tls(Peer::over_tls(&stream, guarded));
-            tokio::spawn(serve_connection(accepted.activity(), client, stream, router.clone()));
+            tokio::spawn(serve_connection(
+                accepted.activity(),
+                client,
+                stream,
+                router.clone(),
+                Arc::clone(&api),
+            ));
         }
         return Err(io::Error::other("the task that accepts connections has ended"));
     }
     loop {
         let (connection, _) = listening.next().await;
-        tokio::spawn(serve_connection(connection.activity(), Client::plain(), connection, router.clone()));
+        tokio::spawn(serve_connection(
+            connection.activity(),
+            Client::plain(),
+            connection,
+            router.clone(),
+            Arc::clone(&api),
+        ));
     }
 }
 
@@ -119,6 +135,7 @@ async fn serve_connection(
     client: Client,
     mut connection: impl AsyncRead + AsyncWrite + Unpin,
     router: Router,
+    api: Arc<Api>,
 ) {
     let client = Arc::new(client);
     let service = service_fn(|mut request: Request<Incoming>| {
@@ -126,7 +143,13 @@ async fn serve_connection(
         let (call, response) = (activity.begin(), router.clone().oneshot(request));
         async move { response.await.map(|response| call.until_sent(response)) }
     });
-    let serving = http1::Builder::new().serve_connection(TokioIo::new(&mut connection), service);
+    let mut exchanges = http1::Builder::new().serve_connection(TokioIo::new(&mut connection), service);
+    let serving = poll_fn(move |cx| {
+        // A request stops delaying a shutdown when its handler returns, and hyper writes the answer later in the same
+        // poll. Without this guard, the process could exit in between.
+        let _writing = api.delay_shutdown();
+        Pin::new(&mut exchanges).poll(cx)
+    });
     let served = tokio::select! {
         served = serving => served,
         () = activity.times_out() => return,

@@ -118,6 +118,11 @@ impl Api {
         self.options.as_ref().is_some_and(|(options, _)| is_on(options))
     }
 
+    /// Returns a guard. A shutdown waits a moment for it to be dropped.
+    pub(super) fn delay_shutdown(&self) -> impl Sized + use<> {
+        self.options.as_ref().map(|(options, _)| options.gateway.http_calls.subscribe())
+    }
+
     /// Returns the refusal of a request for `/metrics` or `/status`, or `None` to serve it.
     pub(super) async fn monitor_refusal(&self, client: &Client, head: &Parts) -> Option<Response> {
         let (options, port) =
