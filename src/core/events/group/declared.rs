@@ -1,20 +1,70 @@
 //! Gives the calls of a task the priority and the flow that its workers have declared, if their publisher gave none.
 //!
-//! The group applies them when it reaches a call, so they also hold for calls that are older than the first worker. A call
-//! that already waits in a lane keeps its turn there.
+//! The group applies them when it sorts a call into its lane. After a change it reviews the calls that already wait, so
+//! they also hold for calls that are older than the first worker. Grants go on during a review, because old and new
+//! workers undo each other's declarations throughout a rolling deployment.
 
 use alloc::borrow::Cow;
+use core::ops::Bound;
 
-use super::Group;
+use super::flows::Place;
+use super::sorting::Sorting;
+use super::{Group, GroupKey, Moment};
 use crate::collections::PersistentMap;
+use crate::events::agenda::Agenda;
 use crate::events::api::jobs::DeclaredTask;
-use crate::events::job_state::{Job, task_hash};
+use crate::events::job_state::{Job, JobState, task_hash};
 
 impl Group {
     pub(in crate::events) fn declare(&mut self, tasks: &[DeclaredTask]) {
-        self.jobs.declared = PersistentMap::default();
+        let mut declared = PersistentMap::default();
         for task in tasks {
-            self.jobs.declared.insert(task_hash(&task.name).get(), Job::of(&task.options()).lane);
+            declared.insert(task_hash(&task.name).get(), Job::of(&task.options()).lane);
+        }
+        if declared != self.jobs.declared && self.jobs.flows.len() > 0 {
+            self.jobs.reviews_from = Some(self.first_unfinished());
+        }
+        self.jobs.declared = declared;
+    }
+
+    /// Returns the sequence number at which a review of the lanes goes on.
+    #[inline]
+    pub(in crate::events) fn reviews_from(&self) -> Option<u64> {
+        self.jobs.reviews_from
+    }
+
+    /// Moves the next waiting calls into the lanes that they now belong in, and defers the rest of the review.
+    ///
+    /// `edge` is the partition's first event on disk from [`Self::reviews_from`] on.
+    pub(in crate::events) fn review_lanes(
+        &mut self,
+        key: GroupKey,
+        edge: Option<u64>,
+        (jobs, sorting): (&JobState, Sorting),
+        moment: Moment,
+        agenda: &mut Agenda,
+    ) {
+        if self.head.is_paused {
+            return;
+        }
+        let end = if self.jobs.flows.has_cold() { edge.filter(|edge| *edge < self.head.next) } else { None };
+        for _ in 0..sorting.events_max() {
+            let Some(from) = self.jobs.reviews_from else { break };
+            let next = self.jobs.flows.places.range(Bound::Included(&from)).next();
+            let Some((&seq, &place)) = next.filter(|(seq, _)| end.is_none_or(|end| **seq < end)) else {
+                self.jobs.reviews_from = end;
+                break;
+            };
+            self.jobs.reviews_from = Some(seq + 1);
+            let job = self.with_declared(jobs.of(seq));
+            let lane = self.lane_of(job.as_deref());
+            if lane != place.lane {
+                self.jobs.flows.remove(seq);
+                self.enter_lane(seq, Place { lane, ..place }, job.as_deref());
+            }
+        }
+        if self.jobs.reviews_from.is_some() {
+            self.defer_work(key, moment, agenda);
         }
     }
 

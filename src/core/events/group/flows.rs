@@ -71,6 +71,10 @@ impl Flows {
         self.places.len() + self.cold.iter().map(PackedQueue::len).sum::<usize>()
     }
 
+    pub(super) fn has_cold(&self) -> bool {
+        self.len() > self.places.len()
+    }
+
     /// Returns true unless all lanes are parked.
     #[inline]
     pub(super) fn has_turn(&self) -> bool {

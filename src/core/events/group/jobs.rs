@@ -51,6 +51,8 @@ pub(super) struct Jobs {
     pub named: NamedLimits,
     /// The priority and the flow of each declared task, by its hash.
     pub declared: PersistentMap<u64, Lane>,
+    /// Set by a change of `declared`. Calls from this sequence number on may wait in the wrong lane.
+    pub reviews_from: Option<u64>,
     /// By the hash of the task.
     pub task_runs: PersistentMap<u64, TaskRuns>,
     pub steps: Steps,

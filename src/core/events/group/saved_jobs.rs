@@ -40,6 +40,7 @@ pub(in crate::events) enum Section {
     Blocked(u8),
     Loan,
     Declared,
+    Review,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
@@ -59,6 +60,7 @@ pub(in crate::events) enum JobsRow {
     Blocked(Lane, Block),
     Loan(u64, Loan),
     Declared(u64, Lane),
+    Review(u64),
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
@@ -91,7 +93,8 @@ impl JobsRow {
             | Self::TaskRuns(..)
             | Self::Blocked(..)
             | Self::Loan(..)
-            | Self::Declared(..) => {}
+            | Self::Declared(..)
+            | Self::Review(_) => {}
         }
     }
 
@@ -109,6 +112,7 @@ impl JobsRow {
             Self::Blocked(lane, _) => (Section::Blocked(lane.level), lane.flow),
             Self::Loan(hash, _) => (Section::Loan, *hash),
             Self::Declared(task, _) => (Section::Declared, *task),
+            Self::Review(_) => (Section::Review, 0),
         }
     }
 }
@@ -149,7 +153,8 @@ impl Group {
             Some(division) => JobsRow::DividedHead(head, division),
             None => JobsRow::Head(head),
         });
-        head.into_iter().chain(sections.into_iter().flatten().map(|(_, row)| row))
+        let review = jobs.reviews_from.map(JobsRow::Review).filter(|row| after < Some(row.key()));
+        head.into_iter().chain(sections.into_iter().flatten().map(|(_, row)| row)).chain(review)
     }
 
     pub(super) fn restore_jobs(&mut self, place: GroupKey, row: JobsRow, agenda: &mut Agenda) {
@@ -178,6 +183,7 @@ impl Group {
             JobsRow::Blocked(lane, block) => self.jobs.flows.block(lane, block),
             JobsRow::Loan(hash, loan) => _ = self.jobs.loans.insert(hash, loan),
             JobsRow::Declared(task, lane) => _ = self.jobs.declared.insert(task, lane),
+            JobsRow::Review(from) => self.jobs.reviews_from = Some(from),
         }
     }
 }

@@ -8,7 +8,7 @@
 use super::Group;
 use super::flows::Place;
 use crate::events::api::values::Mode;
-use crate::events::job_state::JobState;
+use crate::events::job_state::{Job, JobState};
 
 /// The maximum number of events that one log entry sorts. It exceeds what a command can publish.
 pub(in crate::events) const SORTED_MAX: u32 = 16_384;
@@ -44,6 +44,13 @@ impl Sorting {
             count => Self::Shared((SHARED_EVENTS_MAX / count).max(1)),
         }
     }
+
+    pub(super) fn events_max(self) -> u32 {
+        match self {
+            Self::Whole => SORTED_MAX,
+            Self::Shared(share) => share,
+        }
+    }
 }
 
 impl Group {
@@ -55,8 +62,7 @@ impl Group {
         candidate: &impl Fn(u64) -> Candidate,
         jobs: &JobState,
     ) -> bool {
-        let most = if let Sorting::Shared(share) = sorting { share } else { SORTED_MAX };
-        for _ in 0..most {
+        for _ in 0..sorting.events_max() {
             if self.awaits_again() {
                 return false;
             }
@@ -79,18 +85,22 @@ impl Group {
                     if self.waits_for_steps(seq, attempts, job) {
                         continue;
                     }
-                    let place = Place { lane: self.lane_of(job), order: seq, attempts };
-                    if job.is_some_and(|job| self.limited_task(job).is_some()) {
-                        // Such a lane is no flow, and meets its limits in its turn.
-                        self.jobs.flows.insert(seq, place);
-                        self.jobs.flows.enlist(place.lane);
-                    } else {
-                        self.queue_in_lane(seq, place);
-                    }
+                    self.enter_lane(seq, Place { lane: self.lane_of(job), order: seq, attempts }, job);
                 }
             }
         }
         false
+    }
+
+    #[inline]
+    pub(super) fn enter_lane(&mut self, seq: u64, place: Place, job: Option<&Job>) {
+        if job.is_some_and(|job| self.limited_task(job).is_some()) {
+            // Such a lane is no flow, and meets its limits in its turn.
+            self.jobs.flows.insert(seq, place);
+            self.jobs.flows.enlist(place.lane);
+        } else {
+            self.queue_in_lane(seq, place);
+        }
     }
 
     pub(super) fn queue_in_lane(&mut self, seq: u64, place: Place) {

@@ -26,14 +26,13 @@ impl Group {
     /// the oldest unfinished event stands for them.
     pub(in crate::events) fn oldest_waiting(&self, end: u64) -> Option<u64> {
         let flows = &self.jobs.flows;
-        let has_cold_lanes = flows.len() > flows.places.len();
         let candidates = [
             (self.head.next < end).then_some(self.head.next),
             self.again.first().map(|(seq, _)| *seq),
             self.cold.again.first().map(|entry| entry.seq),
             self.repeats.queue().first().map(|((_, seq), _)| *seq),
             flows.places.first().map(|(seq, _)| *seq),
-            has_cold_lanes.then_some(self.head.floor),
+            flows.has_cold().then_some(self.head.floor),
         ];
         candidates.into_iter().flatten().min()
     }

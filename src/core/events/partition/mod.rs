@@ -478,6 +478,9 @@ impl Partition {
                 Some(ready) => Candidate::Key(if needs_keys { ready.record.key } else { 0 }),
             };
             if !self.config.is_paused {
+                if let Some(from) = group.reviews_from() {
+                    group.review_lanes(place, backlog.cold.next(from), (&self.jobs, sorting), moment, agenda);
+                }
                 turns = group.grant(place, (edge, end), candidate, (&self.jobs, sorting), moment, agenda);
             }
             while let Some(ended) =

@@ -138,6 +138,16 @@ fn a_declared_priority_and_flow_hold_for_calls_without_their_own() {
 }
 
 #[test]
+fn a_declaration_frees_a_call_that_waits_behind_another_flow() {
+    let mut fixture = with_calls([call("other", ""), call("late", ""), call("other", "")]);
+    fixture.limit(GroupLimits { flow_concurrency: Some(1), ..GroupLimits::default() });
+    assert_eq!(fixture.claim_seqs(9), [0]);
+    let tasks = vec![DeclaredTask { name: "late".to_string(), priority: None, flow: "own".to_string() }];
+    fixture.job_command(EventsCommand::DeclareTasks { topic: "t".into(), group: "g".to_string(), tasks });
+    assert_eq!(fixture.claim_seqs(9), [1]);
+}
+
+#[test]
 fn a_group_counts_the_runs_of_each_task() {
     let mut fixture = with_calls([call("mail", "a"), call("mail", "a"), call("later", "a")]);
     assert_eq!(fixture.claim_seqs(2), [0, 1]);

@@ -420,6 +420,9 @@ impl Partition {
             if self.may_grant(effect, group) {
                 let credits = group.gain(effect.new_credits(&group.head.name), finished);
                 walks.push((group.head.next, self.grant_window(group, credits, self.may_sort(effect))));
+                if effect.is_wakeup {
+                    walks.extend(group.reviews_from().map(|from| (from, SORTED_MAX.into())));
+                }
             }
         }
         let created = effect

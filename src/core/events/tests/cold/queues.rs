@@ -12,9 +12,9 @@ use crate::events::api::jobs::{GroupLimits, Rate, Share};
 use crate::events::tests::runs::{TAGGED, ask, body};
 use crate::events::tests::{LEASE, event, nack, name, options};
 use crate::events::{
-    Delivery, Disposition, Due, EventPlace, EventsCommand, EventsQuery, EventsState, EventsView, Expires,
-    FieldTable, GrantId, GroupOptions, JobOptions, Mode, NewEvent, OptionalFields, Start, TopicConfig,
-    snapshot,
+    DeclaredTask, Delivery, Disposition, Due, EventPlace, EventsCommand, EventsQuery, EventsState,
+    EventsView, Expires, FieldTable, GrantId, GroupOptions, JobOptions, Mode, NewEvent, OptionalFields,
+    Start, TASK_KEY, TopicConfig, snapshot,
 };
 use crate::kernel::runs::tests::twins::Twins;
 use crate::model::Retention;
@@ -105,13 +105,7 @@ impl Workers {
                     lost_leases_max: Some(2),
                     ..GroupLimits::default()
                 };
-                job(EventsCommand::Limit {
-                    topic: "t".into(),
-                    group,
-                    limits,
-                    share: Share { position: 0, count: 1 },
-                    is_copy: false,
-                })
+                limit(group, limits)
             }
             _ => attach(&group, options, self.few(1, 5)),
         }
@@ -159,6 +153,11 @@ fn publish(numbers: Range<u64>, event_of: impl FnMut(u64) -> (NewEvent, Option<J
 
 fn job(command: EventsCommand) -> Vec<u8> {
     TAGGED.encode(command).as_slice().to_vec()
+}
+
+fn limit(group: String, limits: GroupLimits) -> Vec<u8> {
+    let share = Share { position: 0, count: 1 };
+    job(EventsCommand::Limit { topic: topic(), group, limits, share, is_copy: false })
 }
 
 fn attach(group: &str, options: GroupOptions, credits: u32) -> Vec<u8> {
@@ -270,6 +269,32 @@ fn flows_take_turns_from_disk() {
     assert!(seqs.into_iter().eq(0..MANY));
     assert_on_disk(&mut twins);
     twins.assert_equal_states();
+}
+
+#[test]
+fn a_declaration_moves_calls_on_disk_to_their_flow() {
+    let call = |number| {
+        let task = if number % 1000 == 999 { "late" } else { "other" };
+        let meta = vec![(TASK_KEY.to_string(), task.to_string())];
+        (NewEvent { meta, ..keyed(number, 0) }, Some(JobOptions::default()))
+    };
+    let mut twins = with_many(Mode::Shared, 0, call);
+    twins.execute(&[limit(
+        "g".to_string(),
+        GroupLimits { flow_concurrency: Some(5), ..GroupLimits::default() },
+    )]);
+    assert_on_disk(&mut twins);
+
+    twins.may_lag = true;
+    let tasks = vec![DeclaredTask { name: "late".to_string(), priority: None, flow: "own".to_string() }];
+    twins.execute(&[job(EventsCommand::DeclareTasks { topic: topic(), group: "g".to_string(), tasks })]);
+    assert!(snapshot::resumes_anywhere(state(&twins)));
+    twins.restart();
+    twins.pass(1);
+
+    let mut seqs = work(&mut twins, 500, &Disposition::Ack);
+    seqs.sort_unstable();
+    assert_eq!(seqs, [0, 1, 2, 3, 4, 999, 1999, 2999, 3999, 4999]);
 }
 
 #[test]
