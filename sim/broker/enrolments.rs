@@ -1,7 +1,7 @@
 //! The oracle for nodes that enrol, take the place of others and change their addresses.
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::placement::{Map, NodeState};
+use chronon_db::placement::{Map, NodeState};
 use chronon_core::types::NodeId;
 
 use super::history::Findings;

@@ -2,7 +2,7 @@
 
 use chronon_broker::api::Delivered;
 use chronon_broker::io::Post;
-use chronon_core::events::{Disposition, Settlement};
+use chronon_db::events::{Disposition, Settlement};
 use chronon_core::types::{GroupId, Op};
 
 pub(super) fn settlement(delivered: &Delivered, disposition: Disposition) -> Settlement {

@@ -3,7 +3,7 @@
 use chronon_broker::io::{Effect, Input, NodeReply, NodeRequest, RequestId};
 use chronon_broker::report::Report;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::placement::PlacementCommand;
+use chronon_db::placement::PlacementCommand;
 use chronon_core::types::NodeId;
 
 use super::history::Findings;

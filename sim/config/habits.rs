@@ -1,6 +1,6 @@
 //! Behaviour that real clients, workers and sinks may show, and the settings of simulated topics.
 
-use chronon_core::events::TopicConfig;
+use chronon_db::events::TopicConfig;
 
 use crate::random::Draw;
 use crate::time::{MILLISECOND, SECOND};

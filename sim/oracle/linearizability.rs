@@ -12,7 +12,7 @@ use std::collections::hash_map::DefaultHasher;
 use std::hash::{BuildHasherDefault, Hash};
 
 use bytes::Bytes;
-use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
+use chronon_db::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::demos::bank::{BankAnswer, BankCommand, BankError};

@@ -1,6 +1,6 @@
 //! A step back of a log's time, as the reference models follow it.
 
-use chronon_core::events::DeliveryState;
+use chronon_db::events::DeliveryState;
 use chronon_core::types::Timestamp;
 
 /// The timestamps of two consecutive entries, in nanoseconds.

@@ -1,7 +1,7 @@
 //! Runs one configuration to its verdict, and defines the failure causes and exit statuses.
 //!
 //! ```
-//! use chronon_core::builtin::Builtin;
+//! use chronon_db::builtin::Builtin;
 //! use chronon_sim::run::Simulation;
 //! use chronon_sim::workload::BuiltinWorkload;
 //!

@@ -29,7 +29,7 @@ pub(crate) fn former_name(key: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::builtin::KINDS;
+    use chronon_db::builtin::KINDS;
 
     use super::RENAMED;
     use crate::scenario::{Scenario, keys};

@@ -86,7 +86,7 @@ fn find(descriptions: &[Description], key: &str) -> Option<Description> {
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::builtin::KINDS;
+    use chronon_db::builtin::KINDS;
 
     use super::{RENAMED_FAULTS, SHARED_KEYS, SPECIAL_KEYS, Table, current_name, keys};
     use crate::faults::words;

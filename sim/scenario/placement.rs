@@ -3,7 +3,7 @@
 use std::fmt;
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::placement::Settings;
+use chronon_db::placement::Settings;
 use chronon_core::types::{NODE_REPLICAS_MAX, VOTERS_MAX};
 
 use super::error::Located;

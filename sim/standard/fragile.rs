@@ -2,7 +2,7 @@
 //! second schema, and creates more dead letters than a group retains.
 
 use bytes::Bytes;
-use chronon_core::builtin::Builtin;
+use chronon_db::builtin::Builtin;
 use chronon_core::codec;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::kernel::{

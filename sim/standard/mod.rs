@@ -6,7 +6,7 @@ mod fragile;
 mod tests;
 
 use bytes::Bytes;
-use chronon_core::builtin::{Builtin, BuiltinError, BuiltinQuery, BuiltinState, BuiltinView};
+use chronon_db::builtin::{Builtin, BuiltinError, BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_core::codec;
 use chronon_core::kernel::runs::{Needs, Tiered, Upcoming};
 use chronon_core::kernel::{

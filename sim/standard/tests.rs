@@ -6,7 +6,7 @@
 use std::fmt::Debug;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::EventsCommand;
+use chronon_db::events::EventsCommand;
 use chronon_core::kernel::Schema;
 
 use super::{StandardWorkload, simulation};

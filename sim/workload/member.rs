@@ -1,7 +1,7 @@
 //! A simulated consumer group member: tracks its deliveries and decides how to settle them.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Deliveries, Disposition, GrantId, Settlement};
+use chronon_db::events::{Deliveries, Disposition, GrantId, Settlement};
 use chronon_core::types::Nanos;
 
 use crate::random::Draw;

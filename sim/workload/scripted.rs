@@ -1,7 +1,7 @@
 //! A built-in application that is driven entry by entry, without a cluster.
 
 use bytes::Bytes;
-use chronon_core::builtin::Builtin;
+use chronon_db::builtin::Builtin;
 use chronon_core::codec;
 use chronon_core::kernel::{Batch, Command, Executor, Outcome, Schema};
 use chronon_core::types::{

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::access::AccessState;
-use chronon_core::placement::Map;
+use chronon_db::catalog::access::AccessState;
+use chronon_db::placement::Map;
 use chronon_core::types::{Monotonic, Now};
 
 use crate::access::{Guard, Lapsed, Reserve, Viewer, check_monitor};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{Due, EventData, EventName, Notice, NoticeSubject, Stored, WrittenNotice};
+use chronon_db::events::{Due, EventData, EventName, Notice, NoticeSubject, Stored, WrittenNotice};
 use serde_json::json;
 
 use crate::api::Partition;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{EventData, PackedEvents};
+use chronon_db::events::{EventData, PackedEvents};
 use chronon_core::types::GroupId;
 
 use crate::api::{
@@ -488,8 +488,8 @@ const CALL_BYTES: usize = 256;
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::catalog::{Layout, Topic};
-    use chronon_core::events::{Due, EventName, TopicConfig};
+    use chronon_db::catalog::{Layout, Topic};
+    use chronon_db::events::{Due, EventName, TopicConfig};
     use chronon_core::types::{Blob, ClusterId, GroupInit, NodeId};
 
     use super::{CallId, EventData, GroupId, Owner, Publisher, Refused, Shared, Single, Waiter};

@@ -1,6 +1,6 @@
 //! Prepares stored events for users. The headers and the key of a webhook are secrets, so only a backup shows them.
 
-use chronon_core::events::EventData;
+use chronon_db::events::EventData;
 
 use crate::api::{Item, Response};
 use crate::records;

@@ -2,7 +2,7 @@
 //! Events of a sampled trace are logged with its ids, and webhooks receive the context as headers.
 
 use chronon_core::codec::wire::EncodeDerive as Encode;
-use chronon_core::events::{EventData, EventRef};
+use chronon_db::events::{EventData, EventRef};
 
 /// An event of a sampled trace.
 #[derive(Clone, Debug, Eq, PartialEq, Encode)]

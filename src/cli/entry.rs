@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use anyhow::anyhow;
 use chronon_client::ClientError;
-use chronon_core::catalog::{CatalogCommand, Endpoint, TopicChange};
+use chronon_db::catalog::{CatalogCommand, Endpoint, TopicChange};
 use chronon_core::codec;
 use chronon_core::engine::{At, LookupResult};
 use chronon_core::kernel::commands;

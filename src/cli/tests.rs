@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use chronon_core::events::TopicConfig;
+use chronon_db::events::TopicConfig;
 use clap::{Command, CommandFactory as _, FromArgMatches as _};
 
 use crate::{Cli, help};

@@ -9,20 +9,15 @@
 //! enforces this.
 //!
 //! ```text
-//! 8  session      the client's side of a session, for the broker and the Rust client
-//! 7  node         one node: composes storage, consensus and kernel for any application
-//!    builtin      the applications that the binaries ship
-//! 6  catalog      the registry of topics
-//! 5  events       the event store application
+//! 6  session      the client's side of a session, for the broker and the Rust client
+//! 5  node         one node: composes storage, consensus and kernel for any application
 //!    demos        example applications: bank, post, register
 //! 4  kernel       ChrApplication, executor, client sessions, side-effect outbox
 //! 3  consensus    Viewstamped Replication and Raft
 //! 2  engine       storage: journal, manifest, snapshots, archive; emits DiskOp, takes DiskDone
 //! 1  types        ids, units, log entries, the text notation
-//!    format       the stored forms of the model: tags, schemas, packed fields
 //! 0  codec        serialisation and framing; the only user of bincode
 //!    collections  copy-on-write maps and sets
-//!    model        the working types, which have no encoding
 //! ```
 #![no_std]
 
@@ -35,21 +30,16 @@ pub mod codec;
 pub mod collections;
 #[macro_use]
 pub mod types;
-pub mod builtin;
-pub mod catalog;
 pub mod consensus;
-pub mod coordinator;
 pub mod demos;
 pub mod engine;
-pub mod events;
-mod format;
 pub mod kernel;
-#[doc(hidden)]
-pub mod model;
 pub mod node;
-pub mod placement;
 #[doc(hidden)]
 pub mod session;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod testing;
 
 /// A unit test that `chronon-units` has registered.
 #[cfg(feature = "unit-tests")]

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use chronon_broker::api::Refused;
 use chronon_broker::kafka::{Lane, NeedsKeys, Outcome, QueuedBatch};
 use chronon_broker::records::{ProducedBatch, Records};
-use chronon_core::coordinator::TopicPartition;
+use chronon_db::coordinator::TopicPartition;
 use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
 };

@@ -5,7 +5,7 @@
 
 use std::num::NonZeroU64;
 
-use chronon_core::builtin::Builtin;
+use chronon_db::builtin::Builtin;
 use chronon_core::kernel::ChrApplication;
 
 use crate::disk::DataDirectory;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::codec::wire::EncodeDerive as Encode;
 use chronon_core::node::Role;
-use chronon_core::placement::{Controller, Map, MapView, Members, Move, NodeState, Observation, Usage, plan};
+use chronon_db::placement::{Controller, Map, MapView, Members, Move, NodeState, Observation, Usage, plan};
 use chronon_core::types::{Epoch, GroupId, NodeId};
 use serde::Serialize;
 

@@ -1,6 +1,6 @@
 //! Size and count limits of the gRPC interface. `docs/reference/limits.md` lists them for users.
 
-use chronon_core::events::NewEvent;
+use chronon_db::events::NewEvent;
 
 /// The longest message that a gRPC client receives with its default settings.
 pub const ANSWER_BYTES_MAX: usize = 4 << 20;

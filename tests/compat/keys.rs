@@ -5,7 +5,7 @@
 
 use std::fs;
 
-use chronon_core::builtin::KINDS;
+use chronon_db::builtin::KINDS;
 use chronon_sim::scenario::Scenario;
 
 use crate::commands::options;

@@ -15,7 +15,7 @@ use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
-use chronon_core::builtin::Builtin;
+use chronon_db::builtin::Builtin;
 use chronon_core::codec;
 use chronon_core::kernel::{ChrApplication, Executor, Schema};
 use chronon_core::types::{

@@ -2,7 +2,7 @@
 //! replicas' hard state.
 
 use bytes::Bytes;
-use chronon_core::builtin::Builtin;
+use chronon_db::builtin::Builtin;
 use chronon_core::codec::ByteWriter;
 use chronon_core::consensus::Replica;
 use chronon_core::engine::RecoveredLog;

@@ -99,7 +99,7 @@ fn a_planted_disguise_is_caught_only_in_working_code() {
             !findings("src/broker/a.rs", &format!("#[cfg(test)]\nmod tests;\n{sign}")).is_empty(),
             "{sign}"
         );
-        for path in ["src/core/format/a.rs", "src/core/events/format/a.rs", "sim/a/tests.rs"] {
+        for path in ["src/db/format/a.rs", "src/db/events/format/a.rs", "sim/a/tests.rs"] {
             assert!(findings(path, sign).is_empty(), "{path}: {sign}");
         }
         let exempt = format!("// {sign}\n#[cfg(test)]\nmod tests {{\n{sign}\n}}");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::EventsCommand;
+use chronon_db::events::EventsCommand;
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, NodeId};
 use serde::Deserialize;

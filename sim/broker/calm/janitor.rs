@@ -6,8 +6,8 @@ use chronon_broker::api::{
     CreateGroup, CreateLog, DeleteSchedule, DeleteTopic, GroupRequest, KnownTopic, ListSchedules, ListTopics,
     Publish, Refused, RemoveEndpoint, Request, Response, WEBHOOK_TOPIC_PREFIX, WhenFull,
 };
-use chronon_core::catalog::Endpoint;
-use chronon_core::events::{Due, EventData, EventName};
+use chronon_db::catalog::Endpoint;
+use chronon_db::events::{Due, EventData, EventName};
 
 use super::super::names::CALM_PREFIX;
 use super::line::{Aim, Turn};

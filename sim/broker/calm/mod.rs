@@ -29,7 +29,7 @@ use chronon_broker::api::{CallId, ChangePlacement, Item, Refused, Request, Respo
 use chronon_broker::config::Config;
 use chronon_broker::io::{Input, NodeRequest, Post};
 use chronon_broker::report::Report;
-use chronon_core::placement::Change;
+use chronon_db::placement::Change;
 use chronon_core::types::{Entry, GroupId, GroupInit, NodeId};
 
 use super::history::Findings;

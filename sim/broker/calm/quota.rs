@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronon_core::catalog::access::{Allotment, Quota};
+use chronon_db::catalog::access::{Allotment, Quota};
 
 use super::super::history::Findings;
 use super::plan::{Resource, Trouble};

@@ -7,7 +7,7 @@ use chronon_broker::api::{
     DisableAccess, EnableAccess, GetJwtIssuer, GetScramKeys, KeySource, ListIdentities, ListTokens,
     RevokeToken, SetIdentity, SetJwtIssuer, SetScramKeys, WatchCredential,
 };
-use chronon_core::catalog::access::{
+use chronon_db::catalog::access::{
     AccessCommand, AccessState, Action, Allotment, Identity, JwtAlgorithm, JwtIssuer, JwtKey, Pattern, Quota,
     Right, SavedAccess, TokenId,
 };

@@ -10,9 +10,9 @@ use chronon_broker::api::{
     DescribePlacement, GetClock, KafkaRecord, NodeChange, Restore, RestoreProgress, SavedAck, TokenMark,
     TransactionRecord, TransferLeader,
 };
-use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
-use chronon_core::events::{EventData, Mode};
-use chronon_core::placement::Change;
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_db::events::{EventData, Mode};
+use chronon_db::placement::Change;
 use chronon_core::types::{NodeId, Protocol};
 
 use super::super::names::{MIX_PREFIX, MIX_TOPICS, NEVER_MS};

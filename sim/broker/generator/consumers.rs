@@ -8,7 +8,7 @@ use chronon_broker::api::{
     ListPrepared, PauseGroup, RedriveMatching, Resolution, ResolveDead, SeekGroup, SetCredits, Settle, Stage,
     StopSubscription, Subscribe, SubscribeTopics, Transact, TransactionEnd,
 };
-use chronon_core::events::{Disposition, GroupChange, Mode, Start};
+use chronon_db::events::{Disposition, GroupChange, Mode, Start};
 use chronon_core::types::Nanos;
 
 use super::super::fields::settlement;

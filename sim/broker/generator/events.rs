@@ -4,7 +4,7 @@ use chronon_broker::api::{
     CancelEvents, DescribeEvents, FindEvents, GetScheduled, InspectEvent, ListDue, ListEvents, ListScheduled,
     Publish, PublishBatch, ReplaceEvent, Replay, RescheduleEvents, SyncPartition, Tail, WatchEvent, WhenFull,
 };
-use chronon_core::events::{Due, EventData, EventStatus, KeptFrom};
+use chronon_db::events::{Due, EventData, EventStatus, KeptFrom};
 
 use super::scene::Scene;
 

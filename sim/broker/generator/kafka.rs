@@ -10,8 +10,8 @@ use chronon_broker::api::{
     Produce, SoughtOffset, StageOffsets, SyncKafkaGroup, TruncateLog,
 };
 use chronon_broker::records::{BatchWriter, DELAY_HEADER, Headers, ID_HEADER, ProducedBatch, Record};
-use chronon_core::coordinator::{CommittedOffset, Join, MemberRef, TopicPartition};
-use chronon_core::events::ProducerSequence;
+use chronon_db::coordinator::{CommittedOffset, Join, MemberRef, TopicPartition};
+use chronon_db::events::ProducerSequence;
 use chronon_core::types::Nanos;
 
 use super::super::names::BAD_SETTING;

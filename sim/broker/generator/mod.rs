@@ -27,7 +27,7 @@ use std::collections::VecDeque;
 
 use chronon_broker::api::{CallId, Credential, Item, Refused, Request, Response, Settle};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::Disposition;
+use chronon_db::events::Disposition;
 use chronon_core::types::NodeId;
 
 use super::fields::settlement;

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 
 use chronon_broker::api::{CallId, Delivered, GroupRequest, Request, Settle, Subscribe};
-use chronon_core::events::Disposition;
+use chronon_db::events::Disposition;
 
 use super::super::fields::settlement;
 use super::super::names::MIX_TOPICS;

@@ -5,7 +5,7 @@ use chronon_broker::api::{
     PauseSchedule, ScheduleOptions, ScheduleWebhook, SetSchedule, TriggerSchedule, UpdateSchedule,
     WebhookTiming,
 };
-use chronon_core::events::{EventData, EventName, Expires};
+use chronon_db::events::{EventData, EventName, Expires};
 
 use super::super::names::{BAD_RULES, DISTANT_RULES, MIX_HEADER, MIX_ORIGIN};
 use super::scene::{Scene, job_options};

@@ -5,7 +5,7 @@
 //! After that, a broker may use its older copy for the stated time.
 
 use chronon_broker::api::{CallId, Credential, Refused, Request, Response};
-use chronon_core::catalog::access::{Action, Right, TokenId};
+use chronon_db::catalog::access::{Action, Right, TokenId};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::Hash;
 

@@ -6,7 +6,7 @@ use chronon_broker::api::{
 };
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{AttemptOutcome, DeliveryAttempt, Due, EventData, EventStatus, EventsCommand};
+use chronon_db::events::{AttemptOutcome, DeliveryAttempt, Due, EventData, EventStatus, EventsCommand};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, GroupId, Timestamp};
 

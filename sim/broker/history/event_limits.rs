@@ -3,7 +3,7 @@
 
 use chronon_broker::api::{Refused, Request, Response};
 use chronon_broker::validate::InvalidEvent;
-use chronon_core::events::{EventData, Published};
+use chronon_db::events::{EventData, Published};
 
 use super::findings::Findings;
 use crate::config::BrokerSetup;

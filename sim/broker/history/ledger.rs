@@ -5,7 +5,7 @@ use std::fmt::Debug;
 
 use chronon_broker::api::{Backfill, Claimed, Item, Receipt, Refused, Request, Response, StoredEvent};
 use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
-use chronon_core::events::{Disposition, Due, EventData, EventStatus, Published, Rule, Settled};
+use chronon_db::events::{Disposition, Due, EventData, EventStatus, Published, Rule, Settled};
 
 use super::super::names::{HOUR_MS, NEVER_MS};
 use super::findings::Findings;

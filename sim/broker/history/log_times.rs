@@ -1,10 +1,10 @@
 //! The end of each group's log. Its timestamp is the cluster's time, which `TimeBounded` checks.
 
-use chronon_core::builtin::Builtin;
+use chronon_db::builtin::Builtin;
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::{ChrApplication, Schema};
-use chronon_core::placement::Map;
+use chronon_db::placement::Map;
 use chronon_core::types::{Entry, EntryKind, GroupId, Op};
 
 use super::findings::Findings;

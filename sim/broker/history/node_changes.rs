@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use chronon_broker::api::{NodeChange, Refused, Request, Response};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::placement::{Change, Map, NodeState};
+use chronon_db::placement::{Change, Map, NodeState};
 use chronon_core::types::{GroupId, GroupInit, Membership, NODE_REPLICAS_MAX, NodeId};
 
 use super::findings::Findings;

@@ -3,7 +3,7 @@
 use chronon_broker::api::{CallId, Delivered, Fate, Receipt, Refused, Request, Response};
 use chronon_broker::io::Post;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Due, EventData, EventName, EventStatus, Published, Refusal};
+use chronon_db::events::{Due, EventData, EventName, EventStatus, Published, Refusal};
 use chronon_core::types::GroupId;
 
 use super::super::names::{

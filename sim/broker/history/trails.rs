@@ -5,7 +5,7 @@ use chronon_broker::api::{
 };
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{EventData, Published, Settled};
+use chronon_db::events::{EventData, Published, Settled};
 
 use super::super::fields::header;
 use super::deliveries::{Slot, slot, verb};

@@ -7,7 +7,7 @@ use chronon_broker::api::{
     BackedUpEvent, BackupRecord, Fault, Item, Refused, Request, Response, StoredEvent,
 };
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Due, EventData, Expires};
+use chronon_db::events::{Due, EventData, Expires};
 
 use super::super::names::NEVER_MS;
 use super::findings::Findings;

@@ -6,10 +6,10 @@ use chronon_broker::api::{
     CancelUnfinished, Claim, CreateTopic, DeleteSchedule, DeleteTopic, EndTransaction, GroupRequest,
     PauseGroup, PauseTopic, Request, SetEndpoint, SetGroupLimits, TransactionEnd,
 };
-use chronon_core::catalog::{Endpoint, TopicEntry};
+use chronon_db::catalog::{Endpoint, TopicEntry};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
-use chronon_core::events::{DeliveryState, GroupOptions, GroupView, Notice, TopicConfig};
+use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
+use chronon_db::events::{DeliveryState, GroupOptions, GroupView, Notice, TopicConfig};
 use chronon_core::types::{Hash, Nanos};
 
 use super::super::history::Findings;

@@ -9,10 +9,10 @@ use std::time::Duration;
 use chronon_broker::api::{
     CallId, ClaimedRecords, Delivered, Item, Refused, Request, Response, ScheduleOptions,
 };
-use chronon_core::catalog::TopicEntry;
-use chronon_core::catalog::access::Quota;
+use chronon_db::catalog::TopicEntry;
+use chronon_db::catalog::access::Quota;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{
+use chronon_db::events::{
     DeliveryState, Disposition, GrantId, GroupView, KeptView, MemberId, PartitionView, Settled, TopicConfig,
 };
 

@@ -1,7 +1,7 @@
 //! Checks that a consumer group has one mode and one filter in all partitions of its topic (`GroupAlike`).
 
 use chronon_broker::api::Request;
-use chronon_core::events::GroupView;
+use chronon_db::events::GroupView;
 
 use super::super::history::Findings;
 use super::call::Call;

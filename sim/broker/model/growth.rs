@@ -2,7 +2,7 @@
 //! calm trials check the exact count.
 
 use chronon_broker::api::Request;
-use chronon_core::catalog::access::Allotment;
+use chronon_db::catalog::access::Allotment;
 
 use super::rights::Viewer;
 use super::window::Window;

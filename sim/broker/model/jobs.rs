@@ -3,8 +3,8 @@
 use chronon_broker::api::{
     EventFilter, IfKnown, JobOptions, Rate, Request, SendWebhook, SetGroupLimits, Settle,
 };
-use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
-use chronon_core::events::Disposition;
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_db::events::Disposition;
 use chronon_core::types::Nanos;
 
 use super::super::names::BAD_METHOD;

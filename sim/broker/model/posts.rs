@@ -2,8 +2,8 @@
 
 use chronon_broker::api::SendWebhook;
 use chronon_broker::io::Post;
-use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint, TopicEntry};
-use chronon_core::events::NewEvent;
+use chronon_db::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint, TopicEntry};
+use chronon_db::events::NewEvent;
 
 use super::super::fields::header;
 use super::super::history::Findings;

@@ -3,10 +3,10 @@
 use chronon_broker::api::{
     BackupRecord, GroupRequest, KafkaRecord, Membership, Request, SetEndpoint, WebhookTiming,
 };
-use chronon_core::catalog::access::{Action, Allotment, TokenId};
-use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint, PARTITIONS_MAX, TOPIC_SCHEME};
-use chronon_core::coordinator::{Phase, TopicPartition, TransactionKey};
-use chronon_core::events::{
+use chronon_db::catalog::access::{Action, Allotment, TokenId};
+use chronon_db::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint, PARTITIONS_MAX, TOPIC_SCHEME};
+use chronon_db::coordinator::{Phase, TopicPartition, TransactionKey};
+use chronon_db::events::{
     CatchUp, EventName, EventStatus, EventsCommand, EventsQuery, EventsView, FateReport, GrantId,
     GroupOptions, Mode, ScheduleOptions, Start,
 };

@@ -3,10 +3,10 @@
 //! A change that puts back an old value has no such call, so this also finds lost updates.
 
 use chronon_broker::api::{AlterTopic, BackupRecord, KeySource, Request, SetEndpoint, WEBHOOK_ENDPOINT};
-use chronon_core::catalog::access::{AccessState, SavedAccess};
-use chronon_core::catalog::{Endpoint, PARTITIONS_MAX, TopicEntry};
-use chronon_core::events::{Mode, TopicConfig};
-use chronon_core::model::Retention;
+use chronon_db::catalog::access::{AccessState, SavedAccess};
+use chronon_db::catalog::{Endpoint, PARTITIONS_MAX, TopicEntry};
+use chronon_db::events::{Mode, TopicConfig};
+use chronon_db::model::Retention;
 use chronon_core::types::Nanos;
 
 use super::super::history::Findings;

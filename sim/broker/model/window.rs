@@ -1,11 +1,11 @@
 //! The states that the cluster has had during a call. A linearizable read returns one of them.
 
-use chronon_core::builtin::{BuiltinQuery, BuiltinState};
-use chronon_core::catalog::{Endpoint, TopicEntry};
-use chronon_core::coordinator::{
+use chronon_db::builtin::{BuiltinQuery, BuiltinState};
+use chronon_db::catalog::{Endpoint, TopicEntry};
+use chronon_db::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaGroup, PreparedTransaction, TransactionKey, TransactionView,
 };
-use chronon_core::events::{
+use chronon_db::events::{
     DeadView, EventName, EventStatus, EventsQuery, EventsState, EventsView, FateReport, GroupLimits,
     GroupView, KeptFrom, KeptView, LogId, LogRead, NamedEvents, PartitionView, RecurringView, ScheduleRole,
     ScheduledView, StablePage, Statuses,

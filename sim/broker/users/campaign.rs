@@ -1,7 +1,7 @@
 //! A user whose events wait for an endpoint's rate. Each batch has one key, so its backlog is in one partition.
 
 use chronon_broker::api::{PublishBatch, Request, SetEndpoint};
-use chronon_core::events::EventData;
+use chronon_db::events::EventData;
 
 use super::super::names::{CAMPAIGN, CAMPAIGN_URL};
 use super::super::tuning;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronon_broker::api::{
     Claim, Claimed, Delivered, GroupRequest, Refused, Response, Settle, Subscribe, WatchEvent,
 };
-use chronon_core::events::{Disposition, Settlement};
+use chronon_db::events::{Disposition, Settlement};
 
 use super::super::names::{self, FILTERED, ORDERS, SHARED, SLOW, WORKERS};
 use super::calls::{Caller, TIMEOUT_NS, Turn};

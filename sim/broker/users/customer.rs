@@ -8,7 +8,7 @@ use chronon_broker::api::{
     ListScheduled, Publish, Refused, Request, Response, ScheduleOptions, ScheduleWebhook, SetEndpoint,
     SetSchedule, Settle, SubscribeTopics, WEBHOOK_ENDPOINT, WEBHOOK_URL_KEY, WebhookTiming, WhenFull,
 };
-use chronon_core::events::{Disposition, Due, EventData, EventName, Settlement};
+use chronon_db::events::{Disposition, Due, EventData, EventName, Settlement};
 use chronon_core::types::Nanos;
 
 use super::super::names::{

@@ -3,7 +3,7 @@
 use chronon_broker::api::{
     CreateTopic, Dedicated, DeleteTopic, Publish, Refused, Request, Response, WhenFull,
 };
-use chronon_core::events::TopicConfig;
+use chronon_db::events::TopicConfig;
 use chronon_core::types::Protocol;
 
 use super::calls::{Caller, Turn};

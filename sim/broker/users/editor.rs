@@ -6,7 +6,7 @@ use chronon_broker::api::{
     Backfill, CancelEvents, Coverage, DescribeEvents, PauseSchedule, Publish, Refused, ReplaceEvent, Request,
     RescheduleEvents, Response, UpdateSchedule, WatchEvent, WhenFull,
 };
-use chronon_core::events::{Due, EventData, EventName, Published};
+use chronon_db::events::{Due, EventData, EventName, Published};
 
 use super::super::names::{self, BY_HAND, NEVER_MS, ORDERS, START_MS, TICK_KEYS, TICKS};
 use super::calls::{Caller, Turn};

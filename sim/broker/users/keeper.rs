@@ -12,7 +12,7 @@ use chronon_broker::api::{
     Restore, RestoreProgress, Settle, WhenFull,
 };
 use chronon_broker::format::backup::{FileReader, FileWriter, decode, encode};
-use chronon_core::events::{Disposition, Due, EventData, Expires, KeptFrom, Settlement};
+use chronon_db::events::{Disposition, Due, EventData, Expires, KeptFrom, Settlement};
 
 use super::super::names::{NEVER_MS, VAULT, WORKERS};
 use super::calls::{Caller, Turn};

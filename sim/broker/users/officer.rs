@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use chronon_broker::api::{
     CreateToken, DeleteIdentity, EnableAccess, Refused, Request, Response, RevokeToken, SetIdentity,
 };
-use chronon_core::catalog::access::{Action, Allotment, Identity, Pattern, Right, TokenId};
+use chronon_db::catalog::access::{Action, Allotment, Identity, Pattern, Right, TokenId};
 use chronon_core::types::Nanos;
 
 use super::super::names::{self, TENANT_GROUPS, TENANT_TOPICS};

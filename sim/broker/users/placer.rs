@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use chronon_broker::api::{ChangePlacement, Refused, Response};
-use chronon_core::placement::Change;
+use chronon_db::placement::Change;
 use chronon_core::types::{Nanos, NodeId};
 
 use super::super::history::is_definite;

@@ -4,8 +4,8 @@ use chronon_broker::api::{
     AlterTopic, CatchUp, CreateGroup, CreateTopic, GroupRequest, Header, PauseGroup, PauseSchedule, Request,
     ScheduleOptions, SetEndpoint, SetSchedule,
 };
-use chronon_core::events::{Due, EventData, EventName, Mode, TopicConfig};
-use chronon_core::model::Retention;
+use chronon_db::events::{Due, EventData, EventName, Mode, TopicConfig};
+use chronon_db::model::Retention;
 use chronon_core::types::{Blob, Nanos};
 
 use super::super::names::{

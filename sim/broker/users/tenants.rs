@@ -8,7 +8,7 @@ use chronon_broker::api::{
     ListDead, ListScheduled, ListTokens, ListTopics, Publish, PublishBatch, Request, SetEndpoint, Settle,
     Subscribe, WhenFull,
 };
-use chronon_core::events::{Disposition, EventData, Settlement};
+use chronon_db::events::{Disposition, EventData, Settlement};
 
 use super::super::names::{self, TENANT_GROUPS, TENANT_TOPICS};
 use super::calls::{Caller, Turn};

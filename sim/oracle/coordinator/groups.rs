@@ -1,8 +1,8 @@
 //! The rules for a Kafka group's members, generations and committed offsets.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::coordinator::GroupState::{CompletingRebalance, Empty, PreparingRebalance, Stable};
-use chronon_core::coordinator::{
+use chronon_db::coordinator::GroupState::{CompletingRebalance, Empty, PreparingRebalance, Stable};
+use chronon_db::coordinator::{
     CommittedOffset, Coordinated, CoordinatorAnswer, CoordinatorError as Error, GroupStep, Join, KafkaGroup,
     MemberRef, TopicPartition,
 };

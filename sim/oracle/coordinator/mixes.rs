@@ -5,16 +5,16 @@
 
 use std::collections::BTreeSet;
 
-use chronon_core::builtin::Builtin;
-use chronon_core::catalog::CatalogCommand;
+use chronon_db::builtin::Builtin;
+use chronon_db::catalog::CatalogCommand;
 use chronon_core::codec;
-use chronon_core::coordinator::{
+use chronon_db::coordinator::{
     CommittedOffset, CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, GroupStep, Join, KafkaGroup,
     KafkaSettings, Link, MemberRef, TopicPartition, TransactionKey, TransactionStep,
 };
-use chronon_core::events::TopicConfig;
+use chronon_db::events::TopicConfig;
 use chronon_core::kernel::{ChrApplication, Schema};
-use chronon_core::model::Feature;
+use chronon_db::model::Feature;
 use chronon_core::types::{Blob, GroupId, Nanos};
 
 use super::{CoordinatorOracle, IDLE_NS, Violation, ask, group_in};
@@ -34,7 +34,7 @@ pub(crate) fn run_mix(seed: u64) -> Result<u64, Violation> {
     let mut oracle = CoordinatorOracle::new(&init);
     let mut scripted = Scripted::new(&init);
     oracle.logged(&scripted.registration)?;
-    oracle.logged(&scripted.activate(0, Schema::introducing(Feature::NEWEST)))?;
+    oracle.logged(&scripted.activate(0, Feature::NEWEST.first_schema()))?;
     let create =
         CatalogCommand::Create { name: TOPIC.to_owned(), partitions: 2, config: TopicConfig::default() };
     oracle.logged(&scripted.execute(0, &codec::encode(&create)).0)?;

@@ -10,9 +10,9 @@ mod groups;
 mod mixes;
 mod transactions;
 
-use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState};
+use chronon_db::builtin::{Builtin, BuiltinQuery, BuiltinState};
 use chronon_core::codec;
-use chronon_core::coordinator::{
+use chronon_db::coordinator::{
     Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, KafkaGroup, KafkaSettings,
 };
 use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, commands};

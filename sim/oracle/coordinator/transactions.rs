@@ -1,7 +1,7 @@
 //! A model of each transaction's phase, owner, producer, deadline and staged offsets.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::coordinator::{
+use chronon_db::coordinator::{
     CommittedOffset, Coordinated, CoordinatorAnswer, CoordinatorError as Error, CoordinatorQuery, Phase,
     ProducerEpoch, TopicPartition, TransactionKey, TransactionStep as Request, TransactionView,
 };

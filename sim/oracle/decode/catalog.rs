@@ -1,10 +1,10 @@
 //! Reads the state of a catalog whose log an oracle has executed again.
 
-use chronon_core::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
-use chronon_core::catalog::{CatalogQuery, TopicEntry};
+use chronon_db::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
+use chronon_db::catalog::{CatalogQuery, TopicEntry};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::kernel::{ChrApplication, QueryContext};
-use chronon_core::placement::MapQuery;
+use chronon_db::placement::MapQuery;
 use chronon_core::types::{GroupId, Op};
 
 pub(crate) fn ask(state: &BuiltinState, query: BuiltinQuery) -> BuiltinView {

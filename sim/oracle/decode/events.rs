@@ -1,8 +1,8 @@
 //! Reads the envelope of a command of the event database without the core's code, and sorts commands by subject.
 
 use chronon_core::codec;
-use chronon_core::events::{AttemptReport, Compressed, EventsCommand, JobOptions};
-use chronon_core::model::PartitionName;
+use chronon_db::events::{AttemptReport, Compressed, EventsCommand, JobOptions};
+use chronon_db::model::PartitionName;
 
 /// The index of each event that has optional fields, with their size. That of an origin does not count.
 pub(crate) type FieldSizes = Vec<(usize, u64)>;

@@ -1,6 +1,6 @@
 //! Recognizes a broker's requests for frozen states.
 
-use chronon_core::builtin::BuiltinQuery;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_core::codec;
 use chronon_core::kernel::FreezeRequest;
 use chronon_core::node::{About, Query};

@@ -1,6 +1,6 @@
 //! All clocks jump far, in running nodes and during an outage (`JumpWaits`).
 
-use chronon_core::builtin::Builtin;
+use chronon_db::builtin::Builtin;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{AdminOp, AdminRequest, NodeInput, RepairRequest, Route};
 

@@ -1,7 +1,7 @@
 //! The cluster of a drill: real nodes with a few consensus groups, on disks that lose nothing.
 
 use chronon_broker::io::NodeReply;
-use chronon_core::builtin::Builtin;
+use chronon_db::builtin::Builtin;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::perfect_disk::PerfectDisk;
 use chronon_core::engine::{self, EngineConfig, Identity};

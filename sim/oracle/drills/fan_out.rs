@@ -7,7 +7,7 @@ use chronon_broker::api::{
     CancelUnfinished, CompareEvent, CreateGroup, DeclareTasks, DeclaredTask, Delivered, DescribeTasks,
     GroupLimits, GroupRequest, NamedLimit, Restore, RestoreProgress, SetGroupLimits, SplitTopic,
 };
-use chronon_core::events::{Disposition, EventData, EventName, Step, TASK_KEY};
+use chronon_db::events::{Disposition, EventData, EventName, Step, TASK_KEY};
 use chronon_core::types::Nanos;
 
 use super::backlog::{TOPIC, claim, settle};

@@ -1,7 +1,7 @@
 //! Edits of a schedule whose jitter is longer than its topic remembers ids (`CronOnce`).
 
 use chronon_broker::api::{CatchUp, CreateTopic, Delivered, PauseSchedule, ScheduleOptions, SetSchedule};
-use chronon_core::events::TopicConfig;
+use chronon_db::events::TopicConfig;
 use chronon_core::types::Nanos;
 
 use super::site::{Site, creation, event, has_text};

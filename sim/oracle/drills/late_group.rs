@@ -1,7 +1,7 @@
 //! A consumer group is created at `latest` through any broker, just after a split (`ReplyTrue`).
 
 use chronon_broker::api::{CreateGroup, DescribeTopics, GroupRequest, SplitTopic};
-use chronon_core::events::Start;
+use chronon_db::events::Start;
 
 use super::site::{GROUP, Site, event};
 

@@ -2,7 +2,7 @@
 
 use chronon_broker::membership::{GroupRebuild, plan_rebuild};
 use chronon_core::node::{AdminOp, AdminRequest, NodeInput, RepairRequest, Route};
-use chronon_core::placement::Members;
+use chronon_db::placement::Members;
 use chronon_core::types::{EntryHeader, Epoch, GroupId, MembershipChange, NodeId};
 
 use super::cluster::{Cluster, Machine, RECOVERY_NS};

@@ -4,7 +4,7 @@ use chronon_broker::api::{
     Coverage, DescribeTopics, IfKnown, Refused, Response, ScheduleWebhook, SendWebhook, SentWebhook,
     SplitTopic, WebhookOutcome, WebhookTiming,
 };
-use chronon_core::events::{Due, Published};
+use chronon_db::events::{Due, Published};
 
 use super::site::Site;
 use crate::time::SECOND;

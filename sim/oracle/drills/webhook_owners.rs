@@ -7,9 +7,9 @@ use chronon_broker::api::{
     CancelEvents, CreateToken, Credential, DeleteTopic, EnableAccess, GetScheduled, IfKnown, Refused,
     RescheduleEvents, ScheduleWebhook, SendWebhook, SetEndpoint, WebhookTiming,
 };
-use chronon_core::catalog::access::{Action, Allotment, Identity, Pattern, Right};
+use chronon_db::catalog::access::{Action, Allotment, Identity, Pattern, Right};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{Due, EventName};
+use chronon_db::events::{Due, EventName};
 use chronon_core::types::Hash;
 
 use super::site::{Site, creation};

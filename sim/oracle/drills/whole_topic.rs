@@ -5,7 +5,7 @@ use chronon_broker::api::{
     Refused, ReplaceEvent, ScheduleWebhook, SendWebhook, SetEndpoint, SetFilteredEndpoint, SetGroupLimits,
     SplitTopic, WebhookTiming,
 };
-use chronon_core::events::{Disposition, Due, EventData, Published, Rate};
+use chronon_db::events::{Disposition, Due, EventData, Published, Rate};
 use chronon_core::types::Nanos;
 
 use super::backlog::{TOPIC, claim, settle};

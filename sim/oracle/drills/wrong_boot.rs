@@ -2,7 +2,7 @@
 
 use chronon_broker::api::{CatchUp, DescribeTopics, Publish, ScheduleOptions, SetSchedule, WhenFull};
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::EventData;
+use chronon_db::events::EventData;
 use chronon_core::node::RepairRequest;
 
 use super::clocks::SETTLING_NS;

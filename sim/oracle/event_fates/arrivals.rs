@@ -1,7 +1,7 @@
 //! Checks the acceptance of events: their offsets, due times, expiry times and message ids.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{
+use chronon_db::events::{
     Due, EventName, EventsAnswer, EventsCommand, Expires, JobOptions, NameHash, NewEvent, PastName,
     Published, RestoredEvent, Stored, ordering_hash,
 };

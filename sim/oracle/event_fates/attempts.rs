@@ -8,7 +8,7 @@
 //! proves to have had no other attempt at that time.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{
+use chronon_db::events::{
     Delivery, DeliveryState, Disposition, GrantId, GroupOptions, MemberId, Settlement,
 };
 use chronon_core::types::Op;

@@ -1,7 +1,7 @@
 //! Tracks the progress that a consumer group has reported. A delivery reported as finished must
 //! stay finished.
 
-use chronon_core::events::GrantId;
+use chronon_db::events::GrantId;
 
 /// The reported progress marks, without those that another mark implies.
 #[derive(Clone, Debug, Default)]

@@ -1,7 +1,7 @@
 //! Tracks whether a topic may have forgotten the id of a finished event within its present window:
 //! because its table was full, or under an earlier window. `RetentionHolds` checks the evictions themselves.
 
-use chronon_core::events::TopicConfig;
+use chronon_db::events::TopicConfig;
 
 use crate::oracle::time_step::StepBack;
 

@@ -1,11 +1,11 @@
 //! Checks that the parent of a split passes on exactly the events whose keys it has given away.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{
+use chronon_db::events::{
     EventName, EventStatus, EventsAnswer, EventsCommand, EventsQuery, EventsState, EventsView, JobOptions,
     KeyHalf, MovedEvent, NameHash, NewEvent, Published,
 };
-use chronon_core::model::PartitionName;
+use chronon_db::model::PartitionName;
 use chronon_core::types::Hash;
 
 use super::Compared;

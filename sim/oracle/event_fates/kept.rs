@@ -1,6 +1,6 @@
 //! Checks the listing of a topic's retained events (`KeptInOrder`), and the records in it.
 
-use chronon_core::events::{DeliveryState, EventState, EventView, EventsView, KeptFrom, PartitionView};
+use chronon_db::events::{DeliveryState, EventState, EventView, EventsView, KeptFrom, PartitionView};
 use chronon_core::types::Timestamp;
 
 use super::Compared;

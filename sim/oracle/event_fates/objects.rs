@@ -1,6 +1,6 @@
 //! The entries of a group that are in object storage, by the commands in its log.
 
-use chronon_core::events::{HistoryCommand, HistoryObject};
+use chronon_db::events::{HistoryCommand, HistoryObject};
 use chronon_core::types::Op;
 
 #[derive(Clone, Default)]

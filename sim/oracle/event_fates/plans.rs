@@ -5,10 +5,10 @@
 //! the time up to which each schedule has occurrences, and when it must request the next batch.
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
-use chronon_core::events::{
+use chronon_db::events::{
     Declaration, EventName, EventsAnswer, EventsCommand, NewEvent, Published, RecurringView,
 };
-use chronon_core::model::PartitionName;
+use chronon_db::model::PartitionName;
 use chronon_core::types::Op;
 
 use super::Compared;

@@ -6,11 +6,11 @@
 //! `FireOnce` checks.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{
+use chronon_db::events::{
     ATTEMPTS_KEPT, AttemptOutcome, Disposition, EventName, EventState, EventStatus, EventsAnswer,
     EventsCommand, EventsQuery, EventsView, FateReport, NewEvent, Published, Settled,
 };
-use chronon_core::model::PartitionName;
+use chronon_db::model::PartitionName;
 
 use super::Compared;
 use super::broken::Broken;

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{
+use chronon_db::events::{
     Deliveries, DeliveryState, Due, Ending, EventName, EventState, EventView, KeyHalf, MemberId, NameHash,
     NewEvent, PartitionView, Stored, TopicConfig,
 };

@@ -8,7 +8,7 @@
 //! that each letter has a unique body that a client submitted.
 
 use bytes::Bytes;
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::demos::post::{Letter, PostAnswer, PostCommand};

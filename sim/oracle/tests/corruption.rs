@@ -95,7 +95,7 @@ fn idle() -> NodeStatus {
         limits: Limits::default(),
         timeouts: Timeouts::default(),
     };
-    Node::new(config, chronon_core::builtin::Builtin, [3; 32]).status()
+    Node::new(config, chronon_db::builtin::Builtin, [3; 32]).status()
 }
 
 #[test]

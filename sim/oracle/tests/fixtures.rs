@@ -31,7 +31,7 @@ pub(super) fn real_writes() -> Vec<(u64, Bytes)> {
         EngineConfig { segment_bytes: 1 << 20, flush_bytes_max: 64 << 10, ..EngineConfig::default() };
     let (cluster, timeouts) = (identity.cluster, Timeouts::default());
     let config = NodeConfig { cluster, node: identity.node, engine, limits, timeouts };
-    let mut node = Node::new(config, chronon_core::builtin::Builtin, [3; 32]);
+    let mut node = Node::new(config, chronon_db::builtin::Builtin, [3; 32]);
     let mut disk = empty_disk();
     let mut writes = Vec::new();
     for op in format(&identity).expect("the identity is right") {

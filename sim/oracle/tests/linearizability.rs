@@ -1,6 +1,6 @@
 //! Tests of the checks on client histories and queries.
 
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::kernel::{Command, Outcome};

@@ -9,7 +9,7 @@ use chronon_broker::api::{
 };
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Disposition, EventName, Published, Settled};
+use chronon_db::events::{Disposition, EventName, Published, Settled};
 use chronon_core::types::NodeId;
 
 use crate::record::tally::Tally;

@@ -1,6 +1,6 @@
 //! Tests of faults that name a role.
 
-use chronon_core::builtin::KINDS;
+use chronon_db::builtin::KINDS;
 use chronon_core::types::{GroupId, NodeId, Protocol};
 
 use super::super::{Scenario, text_of_run};

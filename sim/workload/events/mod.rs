@@ -13,8 +13,8 @@ mod replies;
 use std::collections::VecDeque;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{EventsCommand, EventsQuery, GrantId, KeptFrom, MemberId};
-use chronon_core::model::PartitionName;
+use chronon_db::events::{EventsCommand, EventsQuery, GrantId, KeptFrom, MemberId};
+use chronon_db::model::PartitionName;
 use chronon_core::types::{GroupId, Op};
 
 use super::Asking;

@@ -1,6 +1,6 @@
 //! Updates the clients' knowledge from the replies, and checks that each reply fits its command.
 
-use chronon_core::events::{
+use chronon_db::events::{
     Disposition, Due, EventsAnswer, EventsCommand, GrantId, MemberId, Published, Settled,
 };
 use chronon_core::types::GroupId;

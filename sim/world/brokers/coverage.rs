@@ -8,10 +8,10 @@ use chronon_broker::api::{
 };
 use chronon_broker::io::{Effect, ObjectRequest};
 use chronon_broker::report::{EndpointChange, Report, ScheduleNotice};
-use chronon_core::coordinator::CoordinatorError;
-use chronon_core::events::{HistoryCommand, Published};
+use chronon_db::coordinator::CoordinatorError;
+use chronon_db::events::{HistoryCommand, Published};
 use chronon_core::kernel::ChrApplication;
-use chronon_core::placement::PlacementCommand;
+use chronon_db::placement::PlacementCommand;
 use chronon_core::types::GroupId;
 
 use super::Brokers;

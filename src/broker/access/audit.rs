@@ -1,6 +1,6 @@
 //! The audit trail: reports administrative calls, their failures, and refusals.
 
-use chronon_core::catalog::access::{Action, TokenId};
+use chronon_db::catalog::access::{Action, TokenId};
 use chronon_core::collections::sorted::SortedMap;
 
 use super::check::{Principal, authenticate};

@@ -4,8 +4,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use chronon_core::catalog::PARTITIONS_MAX;
-use chronon_core::catalog::access::{AccessState, Action, Identity};
+use chronon_db::catalog::PARTITIONS_MAX;
+use chronon_db::catalog::access::{AccessState, Action, Identity};
 use chronon_core::types::{Nanos, Timestamp};
 
 use crate::api::{

@@ -3,7 +3,7 @@
 //! Monitoring must go on while the catalog has no quorum, so the last copy of the access state decides,
 //! however old it is.
 
-use chronon_core::catalog::access::Action;
+use chronon_db::catalog::access::Action;
 
 use super::check::{authenticate, authorize, stale};
 use crate::api::{Credential, Need, OVERVIEW, Refused, Target};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use chronon_core::catalog::access::{Action, Identity, Quota};
+use chronon_db::catalog::access::{Action, Identity, Quota};
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::RecurringView;
-use chronon_core::model::Retention;
+use chronon_db::events::RecurringView;
+use chronon_db::model::Retention;
 
 use super::check::{Principal, Viewer};
 use crate::api::{Budget, Refused, Request};

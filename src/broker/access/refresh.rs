@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinQuery;
-use chronon_core::catalog::access::{AccessPage, AccessQuery, AccessState};
+use chronon_db::builtin::BuiltinQuery;
+use chronon_db::catalog::access::{AccessPage, AccessQuery, AccessState};
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 

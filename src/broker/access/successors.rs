@@ -42,7 +42,7 @@ impl Successors {
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::catalog::access::{JwtAlgorithm, JwtKey};
+    use chronon_db::catalog::access::{JwtAlgorithm, JwtKey};
 
     use super::{Arc, Claims, Credential, Successors, Timestamp};
 

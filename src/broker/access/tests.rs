@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::catalog::access::{AccessCommand, AccessState, Action, Identity, Pattern, Right};
+use chronon_db::catalog::access::{AccessCommand, AccessState, Action, Identity, Pattern, Right};
 use chronon_core::types::{ClusterId, GroupId, GroupInit, Hash, NodeId, Timestamp};
 
 use super::Guard;

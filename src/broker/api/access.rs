@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::access::{Allotment, Identity, JwtIssuer, JwtKey, TokenId};
+use chronon_db::catalog::access::{Allotment, Identity, JwtIssuer, JwtKey, TokenId};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Blob, Hash, Nanos, Timestamp};
 

@@ -3,9 +3,9 @@
 use base64::Engine as _;
 use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use chronon_core::catalog::Endpoint;
+use chronon_db::catalog::Endpoint;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::model::EndpointSecrets;
+use chronon_db::model::EndpointSecrets;
 use chronon_core::types::Nanos;
 use chronon_status::EndpointReport;
 

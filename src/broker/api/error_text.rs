@@ -3,9 +3,9 @@
 //! The `Display` texts of these errors in `chronon-core` must stay the same between releases. Those
 //! that are unclear on their own are reworded here, from the typed values.
 
-use chronon_core::builtin::BuiltinError;
-use chronon_core::catalog::CatalogError;
-use chronon_core::events::{EventsError, Refusal, STAGED_MAX};
+use chronon_db::builtin::BuiltinError;
+use chronon_db::catalog::CatalogError;
+use chronon_db::events::{EventsError, Refusal, STAGED_MAX};
 
 /// Returns the message for a rejected command.
 pub(crate) fn of_error(error: &BuiltinError) -> String {
@@ -88,9 +88,9 @@ pub(crate) fn of_catalog(error: &CatalogError) -> String {
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::builtin::BuiltinError;
-    use chronon_core::catalog::CatalogError;
-    use chronon_core::events::{EventsError, Refusal};
+    use chronon_db::builtin::BuiltinError;
+    use chronon_db::catalog::CatalogError;
+    use chronon_db::events::{EventsError, Refusal};
 
     use super::of_refusal;
     use crate::api::{ErrorCode, Field, Refused, Retry};

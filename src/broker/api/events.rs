@@ -1,7 +1,7 @@
 //! Calls that publish, change and read events.
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::{
+use chronon_db::events::{
     DeliveryState, Due, EventData, EventName, EventRef, EventStatus, FateReport, KeptFrom, OptionalFields,
     PackedEvents, Published,
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use chronon_core::catalog::{HEADERS_BYTES_MAX, HEADERS_MAX};
+use chronon_db::catalog::{HEADERS_BYTES_MAX, HEADERS_MAX};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
 use super::error::Refused;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-pub use chronon_core::events::{
+pub use chronon_db::events::{
     AttemptDetail, AttemptReport, Cancellation, DeclaredTask, EventOutcome, GroupJobs, GroupLimits,
     JobOptions, NamedLimit, RUN_TIME_BOUNDS, Rate, TaskRuns,
 };
-use chronon_core::events::{BadOption, CancelledEvent, CancelledStage, EventData, EventName, EventStatus};
+use chronon_db::events::{BadOption, CancelledEvent, CancelledStage, EventData, EventName, EventStatus};
 use chronon_core::types::{Blob, Timestamp};
 
 use super::error::Refused;

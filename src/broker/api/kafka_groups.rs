@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::coordinator::{
+use chronon_db::coordinator::{
     CommittedOffset, CoordinatorError, Join, KafkaGroup, MemberRef, TopicPartition,
 };
 use chronon_core::types::Blob;

@@ -1,7 +1,7 @@
 //! Calls about the placement of consensus groups on nodes.
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::placement::Change;
+use chronon_db::placement::Change;
 pub use chronon_status::placement::{PlacedGroup, PlacedNode, PlacementReport, PlannedMove};
 
 /// Reports the nodes, the holders of each group, and the running and planned moves.

@@ -3,8 +3,8 @@
 use super::events::Fate;
 use super::topics::KnownTopic;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-pub use chronon_core::events::{CatchUp, ScheduleOptions};
-use chronon_core::events::{EventData, JobOptions, Rule};
+pub use chronon_db::events::{CatchUp, ScheduleOptions};
+use chronon_db::events::{EventData, JobOptions, Rule};
 use chronon_core::types::Blob;
 
 /// Creates or changes a schedule. An unchanged declaration changes nothing, and a pause stays.

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::{Layout, PARTITIONS_MAX, RestoreMark, Topic};
+use chronon_db::catalog::{Layout, PARTITIONS_MAX, RestoreMark, Topic};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::{EventData, EventOrigin, OptionalFields, PartitionView, TopicConfig};
-use chronon_core::model::{PartitionName, Retention};
+use chronon_db::events::{EventData, EventOrigin, OptionalFields, PartitionView, TopicConfig};
+use chronon_db::model::{PartitionName, Retention};
 use chronon_core::types::{GroupId, Nanos, Op, Protocol, Timestamp};
 use chronon_status::GroupReport;
 

@@ -1,9 +1,9 @@
 //! The call that schedules a webhook without a topic or an endpoint, and the URLs that it takes.
 
-use chronon_core::catalog::ORIGIN_SCHEME;
+use chronon_db::catalog::ORIGIN_SCHEME;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-pub use chronon_core::events::WebhookTerms;
-use chronon_core::events::{Due, Expires, JobOptions, NAME_BYTES_MAX};
+pub use chronon_db::events::WebhookTerms;
+use chronon_db::events::{Due, Expires, JobOptions, NAME_BYTES_MAX};
 use chronon_core::types::Blob;
 use chronon_core::types::Nanos;
 use http::Uri;

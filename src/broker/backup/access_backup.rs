@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::access::{AccessAnswer, AccessCommand, AccessState, SavedAccess, TokenId};
+use chronon_db::catalog::access::{AccessAnswer, AccessCommand, AccessState, SavedAccess, TokenId};
 
 use crate::access::refresh;
 use crate::api::{BackupRecord, Refused, RestoreProgress};

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::coordinator::{
+use chronon_db::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaSettings, MemberRef, TopicPartition,
 };
-use chronon_core::events::{EventData, Saving, command, query};
-use chronon_core::model::Retention;
+use chronon_db::events::{EventData, Saving, command, query};
+use chronon_db::model::Retention;
 
 use super::cut::Cut;
 use super::resume;

@@ -3,7 +3,7 @@
 //! A restored notice keeps its message id. The cut may lie between its publish and its removal, so the restore queues it
 //! only after the failure topic has its events and ids.
 
-use chronon_core::events::{WrittenNotice, command, query};
+use chronon_db::events::{WrittenNotice, command, query};
 
 use super::cut::Cut;
 use super::emit::{RECORD_BYTES, emit, item};

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::PARTITIONS_MAX;
+use chronon_db::catalog::PARTITIONS_MAX;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{
+use chronon_db::events::{
     Compressed, Due, Encoding, Ending, EventData, EventStatus, Expires, PastName, PlacedEvent, Published,
     Refusal, RestoredEvent, command,
 };

@@ -3,7 +3,7 @@
 //! A lowered limit applies only to later publishes, so a backup can hold larger payloads, more scheduled
 //! events or more ids than its topic would take today. The restore lifts the limits for such a step alone.
 
-use chronon_core::events::{PartitionView, TopicConfig};
+use chronon_db::events::{PartitionView, TopicConfig};
 
 use crate::api::{AlterTopic, KnownTopic, Partition};
 use crate::operations::topics::alter;

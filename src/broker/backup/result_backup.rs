@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{command, query};
+use chronon_db::events::{command, query};
 use chronon_core::kernel::Schema;
-use chronon_core::model::Feature;
+use chronon_db::model::Feature;
 use chronon_core::types::Blob;
 
 use super::cut::Cut;

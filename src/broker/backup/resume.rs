@@ -9,8 +9,8 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::RestoreMark;
-use chronon_core::events::{EventData, EventOrigin, Published, Stored, query, view};
+use chronon_db::catalog::RestoreMark;
+use chronon_db::events::{EventData, EventOrigin, Published, Stored, query, view};
 use chronon_core::types::Timestamp;
 
 use crate::api::{BackedUpEvent, KnownTopic, Partition, Refused, RestoreProgress, ResumedTopic};

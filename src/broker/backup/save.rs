@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::Endpoint;
+use chronon_db::catalog::Endpoint;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{
+use chronon_db::events::{
     Ending, EventName, EventStatus, Expires, KeptView, Rule, Source, Stored, query, view,
 };
 

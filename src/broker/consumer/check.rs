@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{EventsView, GrantId, query};
+use chronon_db::events::{EventsView, GrantId, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 

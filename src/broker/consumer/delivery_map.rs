@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::GrantId;
+use chronon_db::events::GrantId;
 
 use super::pace::DeliveryKey;
 

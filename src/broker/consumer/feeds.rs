@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{Delivery, EventsView, GrantId, GroupOptions, Start, Stored};
+use chronon_db::events::{Delivery, EventsView, GrantId, GroupOptions, Start, Stored};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Op, Timestamp};
 

@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::{ChangeAnswer, TopicChange};
-use chronon_core::events::{GroupOptions, PartitionView, command, query};
+use chronon_db::catalog::{ChangeAnswer, TopicChange};
+use chronon_db::events::{GroupOptions, PartitionView, command, query};
 
 use crate::api::{GroupRequest, KnownTopic, Partition, Refused};
 use crate::task::{Catch, Context, Step, refused};

@@ -1,7 +1,7 @@
 //! Extends consumers of whole topics to the partitions that splits add.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{GroupOptions, Start};
+use chronon_db::events::{GroupOptions, Start};
 
 use super::joining::Join;
 use crate::shared::Shared;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use chronon_core::events::{Disposition, Settled};
+use chronon_db::events::{Disposition, Settled};
 
 use super::settler::{settle, settlement};
 use crate::api::Delivered;
@@ -92,8 +92,8 @@ const USUAL_AGE_MAX: Duration = Duration::from_secs(1);
 mod tests {
     use std::sync::Arc;
 
-    use chronon_core::catalog::{Layout, Topic};
-    use chronon_core::events::{
+    use chronon_db::catalog::{Layout, Topic};
+    use chronon_db::events::{
         Deliveries, Delivery, Due, EventData, EventName, EventsAnswer, GrantId, MemberId, Stored, TopicConfig,
     };
     use chronon_core::types::{Blob, Op, Timestamp};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{
+use chronon_db::events::{
     Delivery, EventsView, GrantId, GroupOptions, MemberId, SettleNotes, Start, Stored, command, query,
 };
-use chronon_core::model::PartitionName;
+use chronon_db::model::PartitionName;
 use chronon_core::types::{Hash, Nanos, Op};
 
 use super::founding;

@@ -1,7 +1,7 @@
 //! Validates the request of a subscription, and finds the partitions that it joins.
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{CREDITS_MAX, MemberId, Start, WORKER_BYTES_MAX};
+use chronon_db::events::{CREDITS_MAX, MemberId, Start, WORKER_BYTES_MAX};
 
 use super::joining::{Join, Lookup, member_id, whole_topic_joins};
 use super::{founding, topic_set};

@@ -17,7 +17,7 @@
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::GrantId;
+use chronon_db::events::GrantId;
 
 /// A delivery, identified by its partition and grant.
 pub(super) type DeliveryKey = (i32, GrantId);

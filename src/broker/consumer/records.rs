@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::Mode;
+use chronon_db::events::Mode;
 
 use super::claims::{Extent, check, claim_until};
 use super::founding::{self, Holder};

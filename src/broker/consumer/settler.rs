@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{
+use chronon_db::events::{
     AttemptReport, Delivery, Disposition, GrantId, SettleNotes, Settled, Settlement, answer, command, query,
 };
 use chronon_core::types::Nanos;

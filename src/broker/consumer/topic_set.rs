@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::{MemberId, NAME_BYTES_MAX};
+use chronon_db::events::{MemberId, NAME_BYTES_MAX};
 
 use super::joining::{Join, Lookup, whole_topic_joins};
 use crate::api::{Field, GroupRequest, KnownTopic, Refused};

@@ -3,7 +3,7 @@
 //! The rest are released, and the group grants them again first. If a claim always kept the oldest,
 //! events that fail again and again would fill every answer, and no new event would be delivered.
 
-use chronon_core::events::Delivery;
+use chronon_db::events::Delivery;
 
 /// Returns true if the deliveries have both events that have failed repeatedly and others.
 pub(super) fn is_mixed(granted: &[Delivery]) -> bool {
@@ -37,7 +37,7 @@ const FIRST_RETRY: u32 = 2;
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::events::{GrantId, Stored};
+    use chronon_db::events::{GrantId, Stored};
     use chronon_core::types::{Op, Timestamp};
 
     use super::*;

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{Deliveries, GrantId};
+use chronon_db::events::{Deliveries, GrantId};
 use chronon_core::types::{Op, Timestamp};
 
 use super::delivery_map::DeliveryMap;
@@ -244,7 +244,7 @@ mod tests {
     use std::collections::VecDeque;
     use std::time::Duration;
 
-    use chronon_core::events::{Deliveries, Delivery, GrantId, Stored};
+    use chronon_db::events::{Deliveries, Delivery, GrantId, Stored};
     use chronon_core::types::{Op, Timestamp};
 
     use super::{DeliveryKey, Term, Window};

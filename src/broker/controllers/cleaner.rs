@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{Grace, PartitionView, StablePage, command};
+use chronon_db::events::{Grace, PartitionView, StablePage, command};
 use chronon_core::types::{GroupId, Hash, Nanos, Timestamp};
 
 use crate::api::{LogSettings, Partition};

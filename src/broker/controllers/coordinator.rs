@@ -1,6 +1,6 @@
 //! The coordinator's background work: it finishes decided transactions, records heartbeats, and registers this node's addresses.
 
-use chronon_core::coordinator::{CoordinatorCommand, Listeners};
+use chronon_db::coordinator::{CoordinatorCommand, Listeners};
 use chronon_core::node::Freshness;
 
 use crate::api::Refused;

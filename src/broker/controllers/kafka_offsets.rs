@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Positions, TopicPartition};
-use chronon_core::events::query;
+use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, Positions, TopicPartition};
+use chronon_db::events::query;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 

@@ -1,8 +1,8 @@
 //! Keeps the limits of consumer groups with the partitions that have work.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{query, view};
-use chronon_core::model::Feature;
+use chronon_db::events::{query, view};
+use chronon_db::model::Feature;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 

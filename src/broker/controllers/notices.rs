@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{EventData, NoticePage, Published, Refusal, TopicConfig, command, query};
+use chronon_db::events::{EventData, NoticePage, Published, Refusal, TopicConfig, command, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 

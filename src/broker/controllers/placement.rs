@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness, Role};
-use chronon_core::placement::{Action, Controller, Observation, PlacementCommand};
+use chronon_db::placement::{Action, Controller, Observation, PlacementCommand};
 use chronon_core::types::{Monotonic, NodeId};
 use chronon_status::placement::observe;
 

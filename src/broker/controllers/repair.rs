@@ -14,10 +14,10 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::{LayoutCommand, Split};
+use chronon_db::catalog::{LayoutCommand, Split};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{KeyHalf, PartitionFacts, answer, command, query};
-use chronon_core::model::PartitionName;
+use chronon_db::events::{KeyHalf, PartitionFacts, answer, command, query};
+use chronon_db::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
-use chronon_core::events::{EventsView, query};
+use chronon_db::events::{EventsView, query};
 use chronon_core::kernel::Schema;
-use chronon_core::model::Feature;
+use chronon_db::model::Feature;
 use chronon_core::node::{About, Answer, Freshness, Query, QueryAnswer};
 use chronon_core::types::{GroupId, NodeId};
 
@@ -47,7 +47,7 @@ pub(super) fn upgrade_catalog(cx: &mut Context<'_>) -> Step<()> {
                     return committed(topics::request_activation(cx, catalog)?);
                 }
                 require_upgraded_nodes(cx)?;
-                committed(topics::request_schema(cx, catalog, Schema::introducing(Feature::NEWEST))?)
+                committed(topics::request_schema(cx, catalog, Feature::NEWEST.first_schema())?)
             })?;
         }
         Ok(Next::Again)

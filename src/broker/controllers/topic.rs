@@ -8,11 +8,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::builtin::BuiltinQuery;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Summary};
-use chronon_core::events::{query, view};
-use chronon_core::model::{Feature, PartitionName};
+use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, Summary};
+use chronon_db::events::{query, view};
+use chronon_db::model::{Feature, PartitionName};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 

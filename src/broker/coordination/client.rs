@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::builtin::BuiltinQuery;
-use chronon_core::coordinator::{
+use chronon_db::builtin::BuiltinQuery;
+use chronon_db::coordinator::{
     Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, Listeners,
     Summary, TransactionKey, TransactionStep, TransactionView,
 };

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::catalog::access::Action;
-use chronon_core::coordinator::{
+use chronon_db::catalog::access::Action;
+use chronon_db::coordinator::{
     Assigned, Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery,
     Generation, GroupStep, KafkaGroup, TopicPartition,
 };

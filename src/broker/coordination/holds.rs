@@ -10,11 +10,11 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinQuery;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::coordinator::TopicPartition;
-use chronon_core::events::{Encoding, EventsCommand, Hold, HoldChange, LogId, query};
-use chronon_core::model::Retention;
+use chronon_db::coordinator::TopicPartition;
+use chronon_db::events::{Encoding, EventsCommand, Hold, HoldChange, LogId, query};
+use chronon_db::model::Retention;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use chronon_core::catalog::access::Action;
-use chronon_core::coordinator::{
+use chronon_db::catalog::access::Action;
+use chronon_db::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, KafkaTransaction, Link, Phase,
     ProducerEpoch, TransactionKey, TransactionStep, TransactionView,
 };

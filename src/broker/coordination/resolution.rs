@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use chronon_core::coordinator::{
+use chronon_db::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, Decisions, TransactionView,
 };
-use chronon_core::events::{Encoding, EventsAnswer, EventsCommand};
+use chronon_db::events::{Encoding, EventsAnswer, EventsCommand};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 

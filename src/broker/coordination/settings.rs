@@ -1,6 +1,6 @@
 //! Reads and changes the cluster's settings for Kafka clients.
 
-use chronon_core::coordinator::{
+use chronon_db::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, KafkaSettings,
 };
 use chronon_core::node::Freshness;

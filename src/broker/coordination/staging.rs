@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronon_core::events::{
+use chronon_db::events::{
     BATCH_MAX, EventsAnswer, EventsCommand, MovedEvent, NameHash, Published, Settled, SplitKey, StagedAck,
     StagedPart,
 };

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronon_core::coordinator::{
+use chronon_db::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, Phase, PreparedTransaction,
     TransactionKey, TransactionStep, TransactionView,
 };
-use chronon_core::events::{Encoding, EventsAnswer, EventsCommand, Published, Settled};
+use chronon_db::events::{Encoding, EventsAnswer, EventsCommand, Published, Settled};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Hash};
 

@@ -2,9 +2,9 @@
 //!
 //! Sessions store these errors, which name an argument only in text. So that text never changes.
 
-use chronon_core::builtin::BuiltinError;
-use chronon_core::catalog::CatalogError;
-use chronon_core::events::EventsError;
+use chronon_db::builtin::BuiltinError;
+use chronon_db::catalog::CatalogError;
+use chronon_db::events::EventsError;
 
 use crate::validate::Field;
 

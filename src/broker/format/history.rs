@@ -17,7 +17,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use chronon_core::codec;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::HistoryObject;
+use chronon_db::events::HistoryObject;
 use chronon_core::types::{ClusterId, ENTRY_HEADER_BYTES, Entry, EntryKind, GroupId, Hash, Op};
 
 use crate::scheduler::id_of;

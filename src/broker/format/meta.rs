@@ -4,8 +4,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use chronon_core::catalog::HEADERS_MAX;
-use chronon_core::events::{CatchUp, EventData, RECORD_META_KEY, RecordParts, ScheduleTerms};
+use chronon_db::catalog::HEADERS_MAX;
+use chronon_db::events::{CatchUp, EventData, RECORD_META_KEY, RecordParts, ScheduleTerms};
 
 use crate::records::Record;
 

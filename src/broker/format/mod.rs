@@ -8,7 +8,7 @@ mod secrets;
 #[cfg(test)]
 mod tests;
 
-use chronon_core::events::{
+use chronon_db::events::{
     Encoding, EventData, EventName, EventsCommand, FieldTable, NewEvent, OptionalFields,
 };
 use chronon_core::types::Blob;

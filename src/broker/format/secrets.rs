@@ -1,8 +1,8 @@
 //! Hides the headers of scheduled webhooks in an encoded command.
 
 use chronon_core::codec;
-use chronon_core::events::Envelope;
-use chronon_core::model::Form;
+use chronon_db::events::Envelope;
+use chronon_db::model::Form;
 use chronon_core::types::Blob;
 
 use super::meta::HEADERS_KEY;

@@ -1,7 +1,7 @@
 //! Tests of both forms of optional fields.
 
 use chronon_core::codec;
-use chronon_core::events::{
+use chronon_db::events::{
     CatchUp, Due, Encoding, EventData, EventName, EventsCommand, LogId, ScheduleOptions, ScheduleTerms,
     StagedPart,
 };

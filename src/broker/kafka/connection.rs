@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronon_core::coordinator::Link;
+use chronon_db::coordinator::Link;
 
 use crate::api::{ErrorCode, Refused, Retry};
 

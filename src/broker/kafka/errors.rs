@@ -5,8 +5,8 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use chronon_core::coordinator::CoordinatorError;
-use chronon_core::events::{AppendError, Refusal};
+use chronon_db::coordinator::CoordinatorError;
+use chronon_db::events::{AppendError, Refusal};
 
 use super::codes::Code;
 use crate::api::{ErrorCode, LogError, Refused, Retry, error_text};

@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use chronon_core::coordinator::TopicPartition;
-use chronon_core::events::{ProducerSequence, RECORDS_MAX};
+use chronon_db::coordinator::TopicPartition;
+use chronon_db::events::{ProducerSequence, RECORDS_MAX};
 
 use super::codes::Code;
 use super::errors::{Failure, Family, each};

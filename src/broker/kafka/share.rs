@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::{BATCH_MAX, Disposition, Settlement};
+use chronon_db::events::{BATCH_MAX, Disposition, Settlement};
 use chronon_core::types::Nanos;
 
 use super::codes::Code;

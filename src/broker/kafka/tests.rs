@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chronon_core::coordinator::{CoordinatorError, Link};
-use chronon_core::events::{AppendError, MarkedRecord, ProducerSequence, RECORDS_MAX, RecordBatch, Refusal};
+use chronon_db::coordinator::{CoordinatorError, Link};
+use chronon_db::events::{AppendError, MarkedRecord, ProducerSequence, RECORDS_MAX, RecordBatch, Refusal};
 
 use super::{Code, ConnectionState, Family, Flight, Lane, QueuedBatch, Reaction, TransactionApi};
 use crate::api::{LogError, Refused};

@@ -1,8 +1,8 @@
 //! Creates, configures, grows and truncates logs.
 
-use chronon_core::catalog::{LayoutCommand, PARTITIONS_MAX};
-use chronon_core::coordinator::KafkaSettings;
-use chronon_core::events::{ProducerView, command, query};
+use chronon_db::catalog::{LayoutCommand, PARTITIONS_MAX};
+use chronon_db::coordinator::KafkaSettings;
+use chronon_db::events::{ProducerView, command, query};
 use chronon_core::node::Freshness;
 
 use crate::access::{Viewer, check_growth, reserve_growth};

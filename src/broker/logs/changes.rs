@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{MovedEvent, NameHash, RecordChange, answer, command, query, view};
+use chronon_db::events::{MovedEvent, NameHash, RecordChange, answer, command, query, view};
 
 use crate::api::{LogError, Partition, Refused};
 use crate::records::ProducedBatch;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::catalog::access::Action;
+use chronon_db::catalog::access::Action;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, NodeId};

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::{LogRun, StablePage};
+use chronon_db::events::{LogRun, StablePage};
 use chronon_core::types::{Blob, GroupId};
 
 use super::scan::{Cursor, Piece, nth};

@@ -1,6 +1,6 @@
 //! Finds offsets by time. The partition's index names candidates, and their records decide.
 
-use chronon_core::events::LogRead;
+use chronon_db::events::LogRead;
 
 use super::scan::map_records;
 use crate::api::{ListOffset, Partition, SoughtOffset};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorError, CoordinatorQuery, ProducerEpoch};
-use chronon_core::events::{AppendError, RecordBatch, RecordChange, answer, command};
+use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorError, CoordinatorQuery, ProducerEpoch};
+use chronon_db::events::{AppendError, RecordBatch, RecordChange, answer, command};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{LogRun, Stored};
+use chronon_db::events::{LogRun, Stored};
 use chronon_core::types::GroupId;
 
 use crate::records::Record;

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{EventData, EventName, EventPlace, KeptFrom, Stored, command, query, view};
+use chronon_db::events::{EventData, EventName, EventPlace, KeptFrom, Stored, command, query, view};
 
 use crate::api::{CallId, CancelMatching, CancelProgress, EventFilter, Field, Item, Partition, Refused};
 use crate::operations::page::judge_events;

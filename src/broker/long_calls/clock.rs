@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Activity, query};
-use chronon_core::model::PartitionName;
+use chronon_db::events::{Activity, query};
+use chronon_db::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::Timestamp;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::DeadView;
+use chronon_db::events::DeadView;
 
 use crate::api::{CallId, Item, LetterId, Partition, RedriveMatching, RedriveProgress, Refused, Resolution};
 use crate::operations::dead_letters::{resolve_in, scan};

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::builtin::BuiltinQuery;
-use chronon_core::events::{KeptFrom, KeptView, query, view};
-use chronon_core::model::Retention;
+use chronon_db::builtin::BuiltinQuery;
+use chronon_db::events::{KeptFrom, KeptView, query, view};
+use chronon_db::model::Retention;
 use chronon_core::types::Timestamp;
 
 use crate::api::{

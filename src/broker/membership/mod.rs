@@ -11,7 +11,7 @@ mod rebuild;
 #[cfg(test)]
 mod tests;
 
-use chronon_core::placement::PlacementError;
+use chronon_db::placement::PlacementError;
 use chronon_core::types::{GroupId, NodeId};
 
 use crate::api::Refused;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronon_core::node::{NodeFacts, RepairRequest, ReplicaFacts};
-use chronon_core::placement::Members;
+use chronon_db::placement::Members;
 use chronon_core::types::{Epoch, GroupId, NodeId, Op};
 
 use super::PlanError;

@@ -4,7 +4,7 @@ use std::assert_matches;
 use std::convert::Infallible;
 
 use chronon_core::node::AdminRequest;
-use chronon_core::placement::{Change, Map, NodeEntry, PlacementError};
+use chronon_db::placement::{Change, Map, NodeEntry, PlacementError};
 use chronon_core::types::{GroupId, MembershipChange, NodeId};
 use chronon_status::{GroupReport, MemberReport};
 

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 use std::time::Duration;
 
-use chronon_core::catalog::access::{
+use chronon_db::catalog::access::{
     AccessAnswer, AccessCommand, AccessError, Allotment, Identity, JwtIssuer, Token, TokenId,
 };
 use chronon_core::collections::sorted::Order as _;

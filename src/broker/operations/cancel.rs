@@ -1,6 +1,6 @@
 //! Cancels the events of a message id in any unfinished state.
 
-use chronon_core::events::{BATCH_MAX, command};
+use chronon_db::events::{BATCH_MAX, command};
 
 use super::ids;
 use crate::api::{CallId, CancelUnfinished, Cancelled};

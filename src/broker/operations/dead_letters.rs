@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
-use chronon_core::events::{BATCH_MAX, DeadView, command, query};
+use chronon_db::events::{BATCH_MAX, DeadView, command, query};
 
 use super::page::{Found, PageSize, ROWS_MAX, row_limit};
 use crate::api::{

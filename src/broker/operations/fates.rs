@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::{EventName, EventStatus, FateReport, query};
+use chronon_db::events::{EventName, EventStatus, FateReport, query};
 use chronon_core::node::Freshness;
 
 use super::ids::{self, DESCRIBED_MAX};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::query;
+use chronon_db::events::query;
 
 use super::groups;
 use crate::api::{CallId, DescribeGroupJobs, Field, GroupJobs, Refused, SetGroupLimits};

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint};
-use chronon_core::events::{EventsCommand, EventsError, GroupOptions, GroupView, Start, answer, command};
-use chronon_core::model::PartitionName;
+use chronon_db::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint};
+use chronon_db::events::{EventsCommand, EventsError, GroupOptions, GroupView, Start, answer, command};
+use chronon_db::model::PartitionName;
 
 use crate::api::{
     AlterGroup, CallId, CreateGroup, DeleteGroup, DeletedGroup, KnownTopic, Partition, PauseGroup, Refused,

@@ -7,7 +7,7 @@ use std::iter::successors;
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{Order as _, SortedSet};
-use chronon_core::events::{
+use chronon_db::events::{
     BATCH_MAX, Due, EventData, EventName, EventState, EventStatus, EventsError, Expires, FateReport,
     Published, SplitKey, Stored, answer, command, query,
 };

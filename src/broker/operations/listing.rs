@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::{
+use chronon_db::events::{
     DeliveryState, EventStatus, EventsQuery, EventsView, KeptFrom, KeptView, Statuses, Stored, query,
 };
 

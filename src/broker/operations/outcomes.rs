@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::builtin::BuiltinQuery;
-use chronon_core::events::{EventStatus, EventsQuery, query};
+use chronon_db::builtin::BuiltinQuery;
+use chronon_db::events::{EventStatus, EventsQuery, query};
 
 use super::{fates, ids, search};
 use crate::api::{AwaitOutcome, CallId, Fate, Field, Outcome, Refused};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{EventData, Stored};
+use chronon_db::events::{EventData, Stored};
 
 use crate::api::{CallId, Partition, StoredEvent, delivery_bytes};
 use crate::task::Next;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{BATCH_MAX, answer, command};
+use chronon_db::events::{BATCH_MAX, answer, command};
 
 use crate::access::Viewer;
 use crate::api::{

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{Cancellation, EventName, EventState, EventTrail, FateReport, query};
+use chronon_db::events::{Cancellation, EventName, EventState, EventTrail, FateReport, query};
 
 use super::ids::{self, DESCRIBED_MAX, Named};
 use super::page::Found;

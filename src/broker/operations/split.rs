@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::{LayoutCommand, LayoutError, PARTITIONS_MAX};
+use chronon_db::catalog::{LayoutCommand, LayoutError, PARTITIONS_MAX};
 use chronon_core::collections::sorted::SortedSet;
 
 use super::topics::prepare_partitions;

@@ -1,7 +1,7 @@
 //! The calls that only tasks need: their declaration, a comparison with an earlier call, and the counts of runs.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{DeclaredTask, TASK_KEY, TaskRuns, command};
+use chronon_db::events::{DeclaredTask, TASK_KEY, TaskRuns, command};
 use chronon_core::node::Freshness;
 
 use super::{fates, groups, ids};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::{CatalogCommand, LayoutCommand};
+use chronon_db::catalog::{CatalogCommand, LayoutCommand};
 
 use crate::access::{Viewer, reserve_growth};
 use crate::api::{

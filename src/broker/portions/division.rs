@@ -1,6 +1,6 @@
 //! The arithmetic of dividing one limit among partitions. Each list is in the order of the partitions' turns.
 
-use chronon_core::events::{Holding, Rate};
+use chronon_db::events::{Holding, Rate};
 
 use crate::units::u64_of;
 

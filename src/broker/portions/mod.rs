@@ -13,9 +13,9 @@ mod division;
 mod plan;
 mod turns;
 
-use chronon_core::builtin::BuiltinQuery;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{
+use chronon_db::events::{
     Amount, Direction, Holdings, LOANS_PAGE, Moved, MovedPortion, PortionChange, Scope, command, query,
 };
 

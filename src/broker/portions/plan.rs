@@ -1,6 +1,6 @@
 //! The plan of a round for one scope. Each list that enters or leaves is in the order of the partitions' positions.
 
-use chronon_core::events::{Amount, Holding, MovedPortion, Scope};
+use chronon_db::events::{Amount, Holding, MovedPortion, Scope};
 use chronon_core::types::Nanos;
 
 use super::division::{self, Limit, Reach, Stock};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::Scope;
+use chronon_db::events::Scope;
 
 /// The memory of the broker that moves the portions of one consumer group.
 #[derive(Clone, Default)]

@@ -9,7 +9,7 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
-use chronon_core::events::{ProducerSequence, RECORDS_MAX};
+use chronon_db::events::{ProducerSequence, RECORDS_MAX};
 
 use super::record::Record;
 use super::{BatchError, codecs};

@@ -6,7 +6,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{Due, EventData, EventName, KEY_BYTES_MAX, MarkedRecord, OptionalFields};
+use chronon_db::events::{Due, EventData, EventName, KEY_BYTES_MAX, MarkedRecord, OptionalFields};
 
 use super::UNNAMED_PREFIX;
 use super::produced::{DELAY_HEADER, DUE_HEADER, ID_HEADER, header_text, is_change_header, is_header};
@@ -25,7 +25,7 @@ pub(crate) fn event_of(
     EventData {
         name: EventName { partition_key: String::new(), message_id },
         ordering_key: match (record.key, plain_key(record)) {
-            (Some(key), None) => format!("key-{:016x}", chronon_core::events::ordering_hash(key)),
+            (Some(key), None) => format!("key-{:016x}", chronon_db::events::ordering_hash(key)),
             (_, key) => key.unwrap_or_default().to_owned(),
         },
         due: mark.and_then(|mark| mark.due).unwrap_or(Due::In(0)),

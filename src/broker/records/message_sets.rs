@@ -8,7 +8,7 @@
 //! The value of a compressed message is a set of uncompressed ones.
 
 use bytes::{Buf as _, Bytes};
-use chronon_core::events::RECORDS_MAX;
+use chronon_db::events::RECORDS_MAX;
 
 use super::batch::{BatchWriter, CODEC, split_batch};
 use super::produced::ProducedBatch;

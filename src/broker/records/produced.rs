@@ -4,7 +4,7 @@ use bytes::Bytes;
 use chronon_core::codec;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::consensus::Limits;
-use chronon_core::events::{Due, EventName, MarkedRecord, RecordBatch, RecordChange, ordering_hash};
+use chronon_db::events::{Due, EventName, MarkedRecord, RecordBatch, RecordChange, ordering_hash};
 
 use super::batch::{
     APPEND_TIME, BatchWriter, CODEC, CONTROL, HEADER_BYTES, Header, Records, TRANSACTIONAL, split_batch,

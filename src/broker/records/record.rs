@@ -1,6 +1,6 @@
 //! The encoding of one record and its headers.
 
-use chronon_core::events::RecordParts;
+use chronon_db::events::RecordParts;
 use chronon_core::types::Blob;
 
 use crate::units::{signed, u64_of};

@@ -1,7 +1,7 @@
 use std::io::Write;
 
 use bytes::Bytes;
-use chronon_core::events::Due;
+use chronon_db::events::Due;
 use chronon_core::types::Hash;
 
 use super::batch::{HEADER_BYTES, Header};

@@ -15,7 +15,7 @@ mod terms;
 mod tests;
 mod timetable;
 
-use chronon_core::events::{Due, EventData, EventName, NAME_BYTES_MAX, RecurringView, Rule};
+use chronon_db::events::{Due, EventData, EventName, NAME_BYTES_MAX, RecurringView, Rule};
 use jiff::Timestamp;
 
 use self::calendar::Calendar;

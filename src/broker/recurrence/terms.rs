@@ -3,7 +3,7 @@
 //! All times are milliseconds since the Unix epoch.
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::{EarlyDue, EventData, Rule, ScheduleTerms};
+use chronon_db::events::{EarlyDue, EventData, Rule, ScheduleTerms};
 use chronon_core::types::{CLOCK_JUMP_MAX, Hash};
 
 use super::{instants, label};

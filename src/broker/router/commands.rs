@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{EventsCommand, MemberId, SettleNotes};
-use chronon_core::model::PartitionName;
+use chronon_db::events::{EventsCommand, MemberId, SettleNotes};
+use chronon_db::model::PartitionName;
 use chronon_core::node::{Answer, Request};
 use chronon_core::session::{Session, Step};
 use chronon_core::types::{Blob, ClientId, GroupId, NodeId, Op};

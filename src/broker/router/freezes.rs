@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::builtin::BuiltinQuery;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_core::codec;
 use chronon_core::kernel::{FreezeId, FreezeRequest};
 use chronon_core::node::Freshness;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::node::Role;
-use chronon_core::placement::Map;
+use chronon_db::placement::Map;
 use chronon_core::types::{GroupId, NodeId, Op};
 use chronon_status::GroupReport;
 

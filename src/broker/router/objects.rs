@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::HistoryObject;
+use chronon_db::events::HistoryObject;
 use chronon_core::types::{Blob, GroupId};
 
 use super::Router;

@@ -19,7 +19,7 @@
 //! * No call changes a schedule before its move has ended.
 //! * A `Leaving` or `Standby` record asks for a plan, which makes the planner finish an interrupted move.
 
-use chronon_core::events::{
+use chronon_db::events::{
     Declaration, EarlyDue, EventData, EventsCommand, RecurringView, Rule, ScheduleRole, Transfer,
 };
 use chronon_core::types::Op;

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinQuery;
-use chronon_core::events::{
+use chronon_db::builtin::BuiltinQuery;
+use chronon_db::events::{
     EventName, EventState, EventStatus, EventView, MovedEvent, NameHash, PastEnd, PastName, TopicConfig,
     command, query, view,
 };

@@ -1,7 +1,7 @@
 //! Lists the latest runs of a schedule, with their fates.
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{EventName, query};
+use chronon_db::events::{EventName, query};
 
 use super::definition::Definition;
 use super::records::locate_schedule;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::catalog::access::AccessState;
+use chronon_db::catalog::access::AccessState;
 use chronon_core::kernel::Schema;
-use chronon_core::model::Feature;
+use chronon_db::model::Feature;
 
 /// A copy of the catalog's access state.
 #[derive(Clone, Debug, Default)]

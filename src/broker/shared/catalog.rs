@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::{PARTITIONS_MAX, Topic, TopicEntry};
+use chronon_db::catalog::{PARTITIONS_MAX, Topic, TopicEntry};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{EventData, EventRef};
-use chronon_core::model::PartitionName;
+use chronon_db::events::{EventData, EventRef};
+use chronon_db::model::PartitionName;
 use chronon_core::types::{GroupId, Op};
 
 use crate::api::{KnownTopic, Partition, routing_key};
@@ -136,7 +136,7 @@ impl Placement {
         &self,
         name: String,
         topic: Topic,
-        layout: chronon_core::catalog::Layout,
+        layout: chronon_db::catalog::Layout,
     ) -> Arc<KnownTopic> {
         self.resolve(TopicEntry { name, topic, layout, token_base: 0, restore: None })
     }
@@ -232,8 +232,8 @@ fn original_position(topic: &KnownTopic, key_hash: impl FnOnce() -> u64) -> u32 
 mod tests {
     use std::sync::Arc;
 
-    use chronon_core::catalog::{Layout, Topic};
-    use chronon_core::events::TopicConfig;
+    use chronon_db::catalog::{Layout, Topic};
+    use chronon_db::events::TopicConfig;
     use chronon_core::types::{GroupId, Op};
 
     use super::{Catalog, KeyHash, KnownTopic, Placement};

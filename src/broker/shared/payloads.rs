@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{
+use chronon_db::events::{
     Compressed, EventData, EventsCommand, ExcerptContent, FieldTable, PublishedEvents, RecordBatch, Stored,
 };
 use chronon_core::kernel::commands;

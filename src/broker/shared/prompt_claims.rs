@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Delivery, EventsAnswer};
+use chronon_db::events::{Delivery, EventsAnswer};
 use chronon_core::types::GroupId;
 
 use crate::api::Membership;

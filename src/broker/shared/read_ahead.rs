@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use chronon_core::events::LogRun;
+use chronon_db::events::LogRun;
 use chronon_core::types::GroupId;
 
 use crate::scheduler::{Outcome, Scheduler, Waiter};

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use chronon_core::catalog::access::Quota;
+use chronon_db::catalog::access::Quota;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::model::PartitionName;
+use chronon_db::model::PartitionName;
 
 use super::bucket::Bucket;
 use crate::api::{ConnectionId, KnownTopic};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
-use chronon_core::events::EventsAnswer;
+use chronon_db::events::EventsAnswer;
 use chronon_core::kernel::{FreezeAnswer, FreezeRequest};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, NodeId, Op};

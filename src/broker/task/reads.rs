@@ -3,7 +3,7 @@
 use std::iter;
 use std::sync::Arc;
 
-use chronon_core::events::{EventData, Stored};
+use chronon_db::events::{EventData, Stored};
 use chronon_core::types::slices::ItemRun;
 use chronon_core::types::{Entry, GroupId, Op, Timestamp};
 

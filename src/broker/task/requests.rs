@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
-use chronon_core::catalog::CatalogError;
+use chronon_db::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
+use chronon_db::catalog::CatalogError;
 use chronon_core::codec::wire::{Decode, Encode};
 use chronon_core::codec::{self, CodecError};
-use chronon_core::events::{EventsAnswer, EventsError};
+use chronon_db::events::{EventsAnswer, EventsError};
 use chronon_core::node::{AdminRequest, Answer, Freshness};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::CatalogCommand;
-use chronon_core::events::{Encoding, command};
+use chronon_db::catalog::CatalogCommand;
+use chronon_db::events::{Encoding, command};
 
 use super::catalog::execute;
 use super::objects;

@@ -1,7 +1,7 @@
 //! Keeps the options of an endpoint's consumer group equal to the endpoint's settings.
 
-use chronon_core::catalog::Endpoint;
-use chronon_core::events::{EventsCommand, GroupChange, GroupOptions};
+use chronon_db::catalog::Endpoint;
+use chronon_db::events::{EventsCommand, GroupChange, GroupOptions};
 
 use super::catalog::existing;
 use super::partition::try_commands;

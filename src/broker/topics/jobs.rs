@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{GroupLimits, Share, WORKLOAD_PARTITIONS_MAX, Workload, command, query};
-use chronon_core::model::PartitionName;
+use chronon_db::events::{GroupLimits, Share, WORKLOAD_PARTITIONS_MAX, Workload, command, query};
+use chronon_db::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinQuery;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::coordinator::TopicPartition;
-use chronon_core::events::{Encoding, EventsAnswer, HoldChange, LogId, LogRead, StablePage, command, query};
+use chronon_db::coordinator::TopicPartition;
+use chronon_db::events::{Encoding, EventsAnswer, HoldChange, LogId, LogRead, StablePage, command, query};
 use chronon_core::types::{Blob, GroupId};
 
 use super::catalog::{existing, find};

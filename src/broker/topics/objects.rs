@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{HistoryCommand, HistoryObject, UnusedObjects, command, query};
+use chronon_db::events::{HistoryCommand, HistoryObject, UnusedObjects, command, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 

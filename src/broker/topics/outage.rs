@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinQuery;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::EventsQuery;
-use chronon_core::model::PartitionName;
+use chronon_db::events::EventsQuery;
+use chronon_db::model::PartitionName;
 use chronon_core::types::GroupId;
 
 use crate::api::{CallId, Coverage, KnownTopic, Partition, Refused};

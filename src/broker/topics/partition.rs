@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinError;
-use chronon_core::catalog::Topic;
+use chronon_db::builtin::BuiltinError;
+use chronon_db::catalog::Topic;
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{Encoding, EventsAnswer, EventsCommand, EventsError, Request, answer, command};
-use chronon_core::model::PartitionName;
+use chronon_db::events::{Encoding, EventsAnswer, EventsCommand, EventsError, Request, answer, command};
+use chronon_db::model::PartitionName;
 use chronon_core::types::{Blob, GroupId, Op};
 
 use super::catalog::existing;

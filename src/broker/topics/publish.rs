@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{
+use chronon_db::events::{
     BATCH_MAX, Encoding, Envelope, EventData, EventName, MovedEvent, NAME_BYTES_MAX, NameHash,
     OptionalFields, PackedEvents, Published, PublishedEvents, RestoredEvent, ScheduleGuard, SplitKey,
     command, query, view,
@@ -357,8 +357,8 @@ fn events_bytes_max() -> usize {
 #[cfg(test)]
 mod tests {
     use chronon_core::consensus::Limits;
-    use chronon_core::events::{Due, EventName, Expires};
-    use chronon_core::model::PartitionName;
+    use chronon_db::events::{Due, EventName, Expires};
+    use chronon_db::model::PartitionName;
 
     use super::{Encoding, EventData, NAME_BYTES_MAX, PackedEvents, events_bytes_max, split, usize_of};
     use crate::api::event_bytes;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
-use chronon_core::events::{EventsQuery, EventsView, GroupView, PartitionView, Request, query};
-use chronon_core::model::PartitionName;
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::events::{EventsQuery, EventsView, GroupView, PartitionView, Request, query};
+use chronon_db::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 

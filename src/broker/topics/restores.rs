@@ -1,6 +1,6 @@
 //! Creates the topics of a restore, and changes the mark that they have until it ends.
 
-use chronon_core::catalog::{ChangeAnswer, LayoutError, RestoreMark, TopicChange};
+use chronon_db::catalog::{ChangeAnswer, LayoutError, RestoreMark, TopicChange};
 use chronon_core::types::Protocol;
 
 use super::catalog::{changed_entry, check_new, remember, submit};

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{MovedEvent, Source, SplitKey, query, view};
+use chronon_db::events::{MovedEvent, Source, SplitKey, query, view};
 
 use super::queries::ask;
 use super::split::settled;

@@ -8,9 +8,9 @@
 //! Placement may move a group to any node, so there the members are not enough. The catalog gets
 //! a schema once all nodes support it, and the other groups follow the catalog.
 
-use chronon_core::events::{EventData, query};
+use chronon_db::events::{EventData, query};
 use chronon_core::kernel::Schema;
-use chronon_core::model::Feature;
+use chronon_db::model::Feature;
 use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness};
 use chronon_core::types::GroupId;
 
@@ -49,7 +49,7 @@ pub(crate) fn require_newest_schema(cx: &mut Context<'_>, group: GroupId) -> Ste
     let why = format!(
         "this call needs schema {}, which group {group} activates once every node has been upgraded and started; \
          `chronon status` shows the nodes",
-        Schema::introducing(Feature::NEWEST)
+        Feature::NEWEST.first_schema()
     );
     Err(Refused::Unavailable(why).into())
 }
@@ -67,10 +67,10 @@ pub(crate) fn require_schema_for<'a>(
 /// Asks a group's primary for the newest schema that it accepts. The inner error says why there is no answer.
 pub(crate) fn request_activation(cx: &mut Context<'_>, group: GroupId) -> Step<Result<Answer, String>> {
     // A primary of version 0.3.0 has to be asked for the least schema too.
-    let least = Schema::introducing(Feature::LEAST);
+    let least = Feature::LEAST.first_schema();
     let newest = cx.once(|shared| match shared.is_placed() {
         true => shared.placed.catalog_schema,
-        false => Schema::introducing(Feature::NEWEST),
+        false => Feature::NEWEST.first_schema(),
     })?;
     for schema in (least.0 + 1..=newest.0).rev().map(Schema) {
         let answer = request_schema(cx, group, schema)?;

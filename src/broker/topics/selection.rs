@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::PARTITIONS_MAX;
+use chronon_db::catalog::PARTITIONS_MAX;
 use chronon_core::types::GroupId;
 
 use super::catalog::{list, named_or_all};

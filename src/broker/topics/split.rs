@@ -13,10 +13,10 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::{LayoutCommand, Split};
+use chronon_db::catalog::{LayoutCommand, Split};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{Encoding, EventsCommand, GroupView, InheritedGroup, query};
-use chronon_core::model::{PartitionName, Retention};
+use chronon_db::events::{Encoding, EventsCommand, GroupView, InheritedGroup, query};
+use chronon_db::model::{PartitionName, Retention};
 
 use super::catalog::change_layout;
 use super::jobs::divide_limits;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::{CatalogCommand, ChangeAnswer, Topic, TopicChange};
+use chronon_db::catalog::{CatalogCommand, ChangeAnswer, Topic, TopicChange};
 
 use super::catalog::{changed_entry, existing, remember, submit};
 use crate::api::{KnownTopic, Refused};

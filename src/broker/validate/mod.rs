@@ -9,7 +9,7 @@ mod tests;
 
 use std::ops::Deref;
 
-use chronon_core::events::{
+use chronon_db::events::{
     BadOption, Due, EventData, JobOptions, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX,
 };
 

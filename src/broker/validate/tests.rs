@@ -1,6 +1,6 @@
 //! Tests of the rules for events.
 
-use chronon_core::events::{Due, EventName};
+use chronon_db::events::{Due, EventName};
 
 use super::*;
 use crate::api::{

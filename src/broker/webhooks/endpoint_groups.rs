@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::Endpoint;
+use chronon_db::catalog::Endpoint;
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::{GroupOptions, Start};
+use chronon_db::events::{GroupOptions, Start};
 
 use crate::api::{Field, GroupLimits, Hosts, KnownTopic, Refused, SetFilteredEndpoint};
 use crate::operations::groups;

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{Due, EventData, EventName, MESSAGE_ID_BYTES_MAX};
+use chronon_db::events::{Due, EventData, EventName, MESSAGE_ID_BYTES_MAX};
 
 use super::endpoints;
 use crate::access::Viewer;

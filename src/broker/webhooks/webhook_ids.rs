@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{EventName, MovedEvent, NameHash, query};
+use chronon_db::events::{EventName, MovedEvent, NameHash, query};
 
 use crate::access::Viewer;
 use crate::api::{Field, Partition, Refused, Request, WebhookUrl};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::EventName;
+use chronon_db::events::EventName;
 use chronon_core::types::Hash;
 use chronon_text::shell_word;
 

@@ -4,7 +4,7 @@
 
 use std::ops::RangeInclusive;
 
-use chronon_core::events::TopicConfig;
+use chronon_db::events::TopicConfig;
 use chronon_core::types::Nanos;
 
 use super::flags::{self, Treatment};

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use chronon_core::catalog::access::TokenId;
+use chronon_db::catalog::access::TokenId;
 use chronon_core::node::Freshness;
 use chronon_core::types::{Hash, NodeId};
 use chronon_server::net::peer_resolver::Place;

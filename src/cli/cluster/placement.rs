@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use chronon_broker::membership;
 use chronon_core::node::Freshness;
-use chronon_core::placement::{Change, Map, PlacementError};
+use chronon_db::placement::{Change, Map, PlacementError};
 use chronon_core::types::{Nanos, NodeId};
 use chronon_server::config::parse_size;
 use chronon_server::net::peer_resolver::Place;

@@ -1,6 +1,6 @@
 //! `chronon bank`: a client of the demo bank, whose transfers never create or lose money.
 
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::demos::bank::{BankAnswer, BankCommand, BankError};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;

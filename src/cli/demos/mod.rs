@@ -6,7 +6,7 @@ pub(super) mod post;
 
 use anyhow::Context as _;
 use chronon_client::ClientError;
-use chronon_core::builtin::BuiltinError;
+use chronon_db::builtin::BuiltinError;
 use chronon_core::codec;
 use chronon_core::codec::wire::{Decode, Encode};
 use chronon_core::types::{Blob, GroupId};

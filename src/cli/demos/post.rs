@@ -1,6 +1,6 @@
 //! `chronon post`: a client of the demo post office, which sends HTTP POSTs as side effects.
 
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::demos::post::{Letter, PostAnswer, PostCommand};
 use chronon_core::kernel::{ATTEMPTS_MAX, Retry, SideEffectId};
 use chronon_core::types::{Blob, GroupId};

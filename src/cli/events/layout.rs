@@ -1,6 +1,6 @@
 //! `chronon topic split` and `chronon topic layout`: the partitions of a topic.
 
-use chronon_core::catalog::PARTITIONS_MAX;
+use chronon_db::catalog::PARTITIONS_MAX;
 use clap::Args;
 use serde_json::json;
 

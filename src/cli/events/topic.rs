@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronon_core::model::Retention;
+use chronon_db::model::Retention;
 use chronon_core::types::Protocol;
 use chronon_text::format_span;
 use clap::{Args, Subcommand};

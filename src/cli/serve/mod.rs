@@ -17,7 +17,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use chronon_core::events::TopicConfig;
+use chronon_db::events::TopicConfig;
 use chronon_core::types::{GroupInit, NodeId, Protocol};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};

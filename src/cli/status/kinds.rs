@@ -9,10 +9,10 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use chronon_client::{Connector, Reader};
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
-use chronon_core::catalog::CatalogQuery;
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::catalog::CatalogQuery;
 use chronon_core::codec;
-use chronon_core::events::EventsQuery;
+use chronon_db::events::EventsQuery;
 use chronon_core::kernel::SideEffectId;
 use chronon_core::node::{About, Freshness, Query, QueryAnswer};
 use chronon_core::types::{Blob, GroupId, Hash};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chronon_client::{ClientError, Connector};
 use chronon_core::node::Role;
-use chronon_core::placement::Map;
+use chronon_db::placement::Map;
 use chronon_core::types::Protocol;
 use chronon_wire::status::{ConsensusReport, GroupReport, PeerReport, StatusReport};
 

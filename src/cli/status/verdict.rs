@@ -8,7 +8,7 @@ use std::fmt;
 use std::time::Duration;
 
 use chronon_core::kernel::Schema;
-use chronon_core::model::Feature;
+use chronon_db::model::Feature;
 use chronon_core::node::Role;
 use chronon_core::types::CLOCK_JUMP_MAX;
 use chronon_wire::status::{AHEAD_TOLD, GroupReport, StatusReport};

@@ -15,7 +15,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use chronon_broker::membership::join_token_command;
 use chronon_client::Connector;
 use chronon_client::events::Token;
-use chronon_core::catalog::access::AccessAnswer;
+use chronon_db::catalog::access::AccessAnswer;
 use chronon_core::codec;
 use chronon_core::types::{Hash, Nanos};
 use chronon_server::net::peer_resolver::Place;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chronon_core::events::{RESULT_BYTES_MAX, TRACE_BYTES_MAX, WHY_BYTES_MAX};
+use chronon_db::events::{RESULT_BYTES_MAX, TRACE_BYTES_MAX, WHY_BYTES_MAX};
 use tokio::sync::watch;
 
 use super::ack_stream::{Acks, Cancellation, outcome};

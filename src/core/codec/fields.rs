@@ -56,7 +56,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Returns the size of the fields that have not been read.
-    pub(crate) fn bytes_left(&self) -> usize {
+    pub fn bytes_left(&self) -> usize {
         self.rest.len()
     }
 

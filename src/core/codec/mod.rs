@@ -57,6 +57,8 @@
 #[doc(hidden)]
 pub mod fields;
 pub mod frame;
+#[doc(hidden)]
+pub mod tags;
 #[cfg(test)]
 mod tests;
 mod view;

@@ -16,7 +16,7 @@ pub struct IntervalSet {
 
 /// A part of a set: some of the 64 numbers of one *word*, or all numbers of consecutive words.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Stretch {
+pub struct Stretch {
     pub first_word: u64,
     pub last_word: u64,
     /// Never zero.
@@ -93,7 +93,7 @@ impl IntervalSet {
     }
 
     /// Returns the lowest number from `number` on.
-    pub(crate) fn ceiling(&self, number: u64) -> Option<u64> {
+    pub fn ceiling(&self, number: u64) -> Option<u64> {
         let word = number / WORD;
         match self.bits_of(word) >> (number % WORD) {
             0 => self.stretches.ceiling(&(word + 1)).map(|entry| Stretch::of_entry(entry).first()),
@@ -102,7 +102,7 @@ impl IntervalSet {
     }
 
     /// Looks at the first `most` numbers within a range. Returns their count and the last of them.
-    pub(crate) fn measure(&self, range: RangeInclusive<u64>, most: u64) -> Option<(u64, u64)> {
+    pub fn measure(&self, range: RangeInclusive<u64>, most: u64) -> Option<(u64, u64)> {
         let mut found = None;
         let mut count = 0;
         for (first, last) in self.intervals_from(*range.start()) {
@@ -117,13 +117,13 @@ impl IntervalSet {
     }
 
     /// Iterates over the stretches that follow the one whose last number is `after`.
-    pub(crate) fn stretches(&self, after: Option<u64>) -> impl Iterator<Item = Stretch> + use<'_> {
+    pub fn stretches(&self, after: Option<u64>) -> impl Iterator<Item = Stretch> + use<'_> {
         let from = after.map_or(0, |last| last / WORD + 1);
         self.stretches.range(Bound::Included(&from)).map(Stretch::of_entry)
     }
 
     /// Adds the numbers of a stretch, of which the set has none.
-    pub(crate) fn insert_stretch(&mut self, stretch: Stretch) {
+    pub fn insert_stretch(&mut self, stretch: Stretch) {
         let Stretch { first_word, last_word, bits } = stretch;
         if bits != FULL {
             return self.change_word(first_word, |before| before | bits);
@@ -142,7 +142,7 @@ impl IntervalSet {
     }
 
     /// Adds a range of numbers, of which the set has none.
-    pub(crate) fn insert_range(&mut self, numbers: Range<u64>) {
+    pub fn insert_range(&mut self, numbers: Range<u64>) {
         let words = numbers.start.div_ceil(WORD)..numbers.end / WORD;
         if words.is_empty() {
             return numbers.for_each(|number| _ = self.insert(number));
@@ -153,7 +153,7 @@ impl IntervalSet {
     }
 
     /// Removes the numbers of a stretch, of which the set has all.
-    pub(crate) fn remove_stretch(&mut self, stretch: Stretch) {
+    pub fn remove_stretch(&mut self, stretch: Stretch) {
         let Stretch { first_word, last_word, bits } = stretch;
         if bits != FULL {
             return self.change_word(first_word, |before| before & !bits);
@@ -231,7 +231,7 @@ impl Stretch {
         self.first_word * WORD + u64::from(self.bits.trailing_zeros())
     }
 
-    pub(crate) fn last(self) -> u64 {
+    pub fn last(self) -> u64 {
         self.last_word * WORD + u64::from(self.bits.ilog2())
     }
 

@@ -2,9 +2,11 @@
 //! snapshots, and a chunked queue for logs.
 
 mod chunked_deque;
+#[doc(hidden)]
 mod interval_set;
 mod persistent_map;
 mod radix_map;
+#[doc(hidden)]
 mod run_map;
 #[doc(hidden)]
 pub mod sorted;
@@ -13,8 +15,7 @@ mod tests;
 mod walk;
 
 pub use chunked_deque::ChunkedDeque;
-pub use interval_set::IntervalSet;
-pub(crate) use interval_set::Stretch;
+pub use interval_set::{IntervalSet, Stretch};
 pub use persistent_map::{Iter, PersistentMap};
 pub use radix_map::{Numbered, RadixMap};
-pub(crate) use run_map::{NumberRun, RunMap};
+pub use run_map::{NumberRun, RunMap};

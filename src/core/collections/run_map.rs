@@ -10,7 +10,7 @@ use super::PersistentMap;
 
 /// Cloning it takes constant time. The layout depends on past changes, so maps are compared by their entries.
 #[derive(Clone)]
-pub(crate) struct RunMap<V> {
+pub struct RunMap<V> {
     /// No page and no mask is empty. The masks of a page are disjoint, and its values differ.
     pages: PersistentMap<u64, Vec<(u64, V)>>,
     len: usize,
@@ -18,37 +18,37 @@ pub(crate) struct RunMap<V> {
 
 /// One or more consecutive numbers of one page.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct NumberRun {
+pub struct NumberRun {
     first: u64,
     len: u64,
 }
 
 impl NumberRun {
-    pub(crate) fn of(first: u64) -> Self {
+    pub fn of(first: u64) -> Self {
         Self { first, len: 1 }
     }
 
     /// Adds a number if it is the next one of the page, and returns true then.
-    pub(crate) fn extend(&mut self, number: u64) -> bool {
+    pub fn extend(&mut self, number: u64) -> bool {
         let follows = number.checked_sub(self.first) == Some(self.len) && !number.is_multiple_of(PLACES);
         self.len += u64::from(follows);
         follows
     }
 
-    pub(crate) fn first(self) -> u64 {
+    pub fn first(self) -> u64 {
         self.first
     }
 
-    pub(crate) fn len(self) -> usize {
+    pub fn len(self) -> usize {
         usize::try_from(self.len).expect("a run lies within one page")
     }
 
-    pub(crate) fn numbers(self) -> Range<u64> {
+    pub fn numbers(self) -> Range<u64> {
         self.first..self.first + self.len
     }
 
     /// Returns the bits of the numbers within their page.
-    pub(crate) fn mask(self) -> u64 {
+    pub fn mask(self) -> u64 {
         u64::MAX >> (PLACES - self.len) << (self.first % PLACES)
     }
 
@@ -58,19 +58,19 @@ impl NumberRun {
 }
 
 impl<V: Copy + Eq> RunMap<V> {
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.len
     }
 
-    pub(crate) fn get(&self, number: &u64) -> Option<&V> {
+    pub fn get(&self, number: &u64) -> Option<&V> {
         value_in(self.pages.get(&(number / PLACES))?, *number)
     }
 
-    pub(crate) fn contains_key(&self, number: &u64) -> bool {
+    pub fn contains_key(&self, number: &u64) -> bool {
         self.get(number).is_some()
     }
 
-    pub(crate) fn insert(&mut self, number: u64, value: V) -> Option<V> {
+    pub fn insert(&mut self, number: u64, value: V) -> Option<V> {
         let run = NumberRun::of(number);
         if self.insert_run(run, value) {
             return None;
@@ -80,12 +80,12 @@ impl<V: Copy + Eq> RunMap<V> {
         replaced
     }
 
-    pub(crate) fn remove(&mut self, number: &u64) -> Option<V> {
+    pub fn remove(&mut self, number: &u64) -> Option<V> {
         self.remove_run_if(NumberRun::of(*number), |_| true)
     }
 
     /// Gives all numbers of a run one value. Returns false, and changes nothing, if any has a value.
-    pub(crate) fn insert_run(&mut self, run: NumberRun, value: V) -> bool {
+    pub fn insert_run(&mut self, run: NumberRun, value: V) -> bool {
         match self.pages.get_mut(&run.page()) {
             Some(page) if page.iter().any(|(mask, _)| mask & run.mask() != 0) => return false,
             Some(page) => add(page, run.mask(), value),
@@ -96,7 +96,7 @@ impl<V: Copy + Eq> RunMap<V> {
     }
 
     /// Removes a run if all its numbers have the same value, and `is_wanted` accepts that.
-    pub(crate) fn remove_run_if(&mut self, run: NumberRun, is_wanted: impl FnOnce(&V) -> bool) -> Option<V> {
+    pub fn remove_run_if(&mut self, run: NumberRun, is_wanted: impl FnOnce(&V) -> bool) -> Option<V> {
         let page = self.pages.get_mut(&run.page())?;
         let index = page.iter().position(|(mask, _)| mask & run.mask() == run.mask())?;
         let value = Some(page[index].1).filter(is_wanted)?;
@@ -111,13 +111,13 @@ impl<V: Copy + Eq> RunMap<V> {
         Some(value)
     }
 
-    pub(crate) fn pop_first(&mut self) -> Option<(u64, V)> {
+    pub fn pop_first(&mut self) -> Option<(u64, V)> {
         let (number, _) = self.from(0).next()?;
         Some((number, self.remove(&number)?))
     }
 
     /// Returns the entries from `first` on, in order.
-    pub(crate) fn from(&self, first: u64) -> impl Iterator<Item = (u64, V)> + use<'_, V> {
+    pub fn from(&self, first: u64) -> impl Iterator<Item = (u64, V)> + use<'_, V> {
         let pages = self.pages.range(Bound::Included(&(first / PLACES)));
         let entries = pages.flat_map(|(page_number, page)| {
             let present = page.iter().fold(0, |all, (mask, _)| all | mask);

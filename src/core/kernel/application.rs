@@ -10,7 +10,6 @@ use crate::codec::{self, wire};
 use crate::kernel::freeze::FreezeRequest;
 use crate::kernel::runs::{Needs, Tiered, Upcoming};
 use crate::kernel::side_effect::{Place, SideEffect, SideEffectId, SideEffectOutcome};
-use crate::model::Feature;
 use crate::types::slices::{ExcerptRequest, Slicer};
 use crate::types::{
     GroupId, GroupInit, Hash, Notation, NotationError, Op, Prng, Scanner, TimeReset, Timestamp,
@@ -26,16 +25,10 @@ impl Schema {
     /// The schema of a newly created group.
     pub const FIRST: Self = Self(1);
 
-    /// Unstable: returns the first schema of the built-in applications that has a feature.
-    #[doc(hidden)]
-    pub const fn introducing(feature: Feature) -> Self {
-        Self(feature.first_schema())
-    }
-
-    /// Unstable: returns true if the built-in applications have a feature under this schema.
-    #[doc(hidden)]
-    pub const fn has(self, feature: Feature) -> bool {
-        self.0 >= feature.first_schema()
+    /// Returns true if this schema is the one that introduces a feature, or a later one.
+    #[inline]
+    pub fn has(self, feature: impl Into<Self>) -> bool {
+        self >= feature.into()
     }
 }
 

@@ -32,7 +32,7 @@ pub struct Executor<A: ChrApplication> {
     pub(in crate::kernel) init: GroupInit,
     /// The group's members. Part of the replicated state.
     pub(in crate::kernel) membership: Membership,
-    pub(in crate::kernel) state: A::State,
+    pub(crate) state: A::State,
     /// The active schema. Part of the replicated state.
     pub(in crate::kernel) schema: Schema,
     pub(in crate::kernel) sessions: SessionMap,
@@ -347,7 +347,8 @@ impl<A: ChrApplication> Executor<A> {
         ran.map(|()| is_query_ready)
     }
 
-    pub(crate) fn tiered(&self) -> Option<&dyn Tiered> {
+    /// Returns the tables of a state that can move to disk.
+    pub fn tiered(&self) -> Option<&dyn Tiered> {
         self.application.tiered(&self.state)
     }
 

@@ -19,7 +19,6 @@ pub struct FreezeId(pub u128);
 /// A query that the node answers in place of the application.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
 pub enum FreezeRequest {
     /// Asks any replica for the group's primary.
     Locate,
@@ -43,7 +42,6 @@ pub enum FreezeRequest {
 /// The answer to a [`FreezeRequest`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
 pub enum FreezeAnswer {
     /// The group's primary.
     Primary(NodeId),

@@ -22,6 +22,12 @@ use crate::node::group::state_reads::StateReads;
 use crate::types::{EntryHeader, GroupId, Mark, Marks, Op};
 
 impl<A: ChrApplication, M: Marks> Node<A, M> {
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn halt_first_group(&mut self, halt: crate::kernel::Halt, effects: &mut NodeEffects) {
+        let Lifecycle::Running(running) = &mut self.lifecycle else { panic!("the node runs") };
+        running.groups[0].enter_halt(halt, effects, &mut self.marks);
+    }
+
     /// Reloads the snapshots of halted groups that may resume, one chunk at a time. Repeats reads
     /// that did not complete.
     pub(super) fn resume_halted_groups(&mut self, effects: &mut NodeEffects) {

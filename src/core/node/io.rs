@@ -469,7 +469,6 @@ notation_enum!(QueryAnswer {
 /// An operator's request to a node itself, which needs no quorum. Repeating one is safe.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
 pub enum RepairRequest {
     /// Changes nothing.
     Inspect,

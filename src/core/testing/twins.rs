@@ -18,7 +18,7 @@ use crate::types::{
     RequestNumber, SessionId, StoredKind, Timestamp, View, usize_of,
 };
 
-pub(crate) struct Twins<A: ChrApplication> {
+pub struct Twins<A: ChrApplication> {
     pub plain: Executor<A>,
     pub tiered: Executor<A>,
     pub now_ms: u64,
@@ -28,7 +28,7 @@ pub(crate) struct Twins<A: ChrApplication> {
     pub may_lag: bool,
     draw: Prng,
     tuning: Tuning,
-    pub(super) builder: Builder,
+    pub(crate) builder: Builder,
     cache: BlockCache,
     /// A change that is built, and waits while other entries overtake it.
     built: Option<Bytes>,
@@ -39,7 +39,7 @@ pub(crate) struct Twins<A: ChrApplication> {
 
 impl<A: ChrApplication> Twins<A> {
     /// Draws tiny sizes.
-    pub(crate) fn new(application: A, kind: &str, seed: u8) -> Self {
+    pub fn new(application: A, kind: &str, seed: u8) -> Self {
         let mut draw = Prng::from_key([!seed; 32]);
         let mut pick = |sizes: [usize; 3]| sizes[usize_of(draw.below(3))];
         let tuning = Tuning {
@@ -56,7 +56,7 @@ impl<A: ChrApplication> Twins<A> {
         Self::with_tuning(application, kind, seed, tuning)
     }
 
-    pub(crate) fn with_tuning(application: A, kind: &str, seed: u8, tuning: Tuning) -> Self {
+    pub fn with_tuning(application: A, kind: &str, seed: u8, tuning: Tuning) -> Self {
         let init = GroupInit {
             cluster: ClusterId::new(1),
             group: GroupId::new(1),
@@ -89,7 +89,7 @@ impl<A: ChrApplication> Twins<A> {
         twins
     }
 
-    pub(crate) fn commands_entry(&mut self, bodies: &[Vec<u8>]) -> Entry {
+    pub fn commands_entry(&mut self, bodies: &[Vec<u8>]) -> Entry {
         let mut batch = Batch::default();
         for body in bodies {
             self.request_count += 1;
@@ -105,34 +105,34 @@ impl<A: ChrApplication> Twins<A> {
     }
 
     /// Executes commands in one entry.
-    pub(crate) fn execute(&mut self, bodies: &[Vec<u8>]) -> Vec<Outcome> {
+    pub fn execute(&mut self, bodies: &[Vec<u8>]) -> Vec<Outcome> {
         let entry = self.commands_entry(bodies);
         self.apply(&entry)
     }
 
     /// Advances the time, and fires the timers that are then due.
-    pub(crate) fn pass(&mut self, ms: u64) {
+    pub fn pass(&mut self, ms: u64) {
         self.now_ms += ms;
         while self.tiered.next_wakeup().is_some_and(|at| at <= self.next_timestamp()) {
             self.apply(&self.entry(EntryKind::Wakeup, Bytes::new()));
         }
     }
 
-    pub(crate) fn set_time_back(&mut self, ms: u64) {
+    pub fn set_time_back(&mut self, ms: u64) {
         self.now_ms -= ms;
         let from = codec::encode(&self.head.timestamp()).into();
         let to = Timestamp::from_nanos(self.now_ms * MS);
         self.apply(&Entry::next(&self.head, EntryKind::Wakeup, View::new(1), to, from));
     }
 
-    pub(crate) fn query(&mut self, request: &A::QueryRequest) -> A::QueryResponse {
+    pub fn query(&mut self, request: &A::QueryRequest) -> A::QueryResponse {
         let response = self.query_tiered(request);
         assert!(codec::encode(&response) == codec::encode(&self.plain.query(request.clone()).unwrap()));
         response
     }
 
     /// Like [`Self::query`], for an answer whose pages may end elsewhere.
-    pub(crate) fn query_tiered(&mut self, request: &A::QueryRequest) -> A::QueryResponse {
+    pub fn query_tiered(&mut self, request: &A::QueryRequest) -> A::QueryResponse {
         let mut state = self.tiered.state().clone();
         if let Some(mut search) = self.tiered.search_for_query(request) {
             let tables = self.tiered.application().tiered_mut(&mut state).unwrap();
@@ -145,7 +145,7 @@ impl<A: ChrApplication> Twins<A> {
     }
 
     /// Takes a few steps of the builder, and at times restarts, changes the primary or moves the pieces.
-    pub(crate) fn disturb(&mut self) {
+    pub fn disturb(&mut self) {
         match self.draw.below(60) {
             0 => self.builder = Builder::default(),
             1 => self.restart(),
@@ -158,12 +158,12 @@ impl<A: ChrApplication> Twins<A> {
         }
     }
 
-    pub(crate) fn build_all(&mut self) {
+    pub fn build_all(&mut self) {
         while self.build() {}
     }
 
     /// Builds all that an idle node would, after commands of this size.
-    pub(crate) fn rest(&mut self, command_bytes: u64) {
+    pub fn rest(&mut self, command_bytes: u64) {
         self.builder.note_applied(command_bytes);
         self.builder.is_resting = true;
         self.build_all();
@@ -173,17 +173,17 @@ impl<A: ChrApplication> Twins<A> {
     }
 
     /// Counts the pinned rows again, as this many heartbeats would.
-    pub(crate) fn recount_pins(&mut self, heartbeats: u32) {
+    pub fn recount_pins(&mut self, heartbeats: u32) {
         for _ in 0..heartbeats {
             self.builder.recount_pins(self.tiered.tiered().unwrap(), self.head.op(), &self.tuning);
         }
     }
 
-    pub(crate) fn snapshot_bytes(&self) -> usize {
+    pub fn snapshot_bytes(&self) -> usize {
         slices(self.tiered.application(), self.tiered.state()).iter().map(Vec::len).sum()
     }
 
-    pub(crate) fn assert_equal_states(&self) {
+    pub fn assert_equal_states(&self) {
         let application = self.tiered.application();
         let mut state = self.tiered.state().clone();
         runs::admit_all(application.tiered_mut(&mut state).unwrap(), &|op| self.archive.get(&op).cloned());
@@ -191,7 +191,7 @@ impl<A: ChrApplication> Twins<A> {
     }
 
     /// Returns false if there was nothing to do.
-    pub(super) fn build(&mut self) -> bool {
+    pub fn build(&mut self) -> bool {
         if let Some(payload) = self.built.take() {
             let entry = self.entry(StoredKind::Run, payload);
             self.archive.insert(entry.op(), entry.payload().clone());
@@ -213,7 +213,7 @@ impl<A: ChrApplication> Twins<A> {
         has_work
     }
 
-    pub(crate) fn restart(&mut self) {
+    pub fn restart(&mut self) {
         let application = self.tiered.application().clone();
         let mut state = application.genesis(self.tiered.init());
         for slice in slices(&application, self.tiered.state()) {

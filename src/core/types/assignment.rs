@@ -13,7 +13,6 @@ pub const PLACED_NODES_MAX: usize = 120;
 /// Everything that a node is to hold, as of one version of the placement map.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
 pub struct Assignment {
     /// Grows whenever `groups` changes. A node ignores a version below the one on its disk.
     pub version: u64,
@@ -32,7 +31,6 @@ pub struct Assignment {
 /// One replica of an [`Assignment`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
 pub struct AssignedGroup {
     /// The group's bootstrap parameters.
     pub init: GroupInit,

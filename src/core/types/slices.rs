@@ -37,13 +37,13 @@ pub struct ItemRun {
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
 pub struct Slice {
-    pub(crate) index: u32,
-    pub(crate) items: Range<u32>,
+    pub index: u32,
+    pub items: Range<u32>,
     /// The application's name for the encoding of `data`.
-    pub(crate) kind: u8,
-    pub(crate) data: Range<u32>,
+    pub kind: u8,
+    pub data: Range<u32>,
     /// Further bytes of the same items, which the command stores apart. Mostly empty.
-    pub(crate) side: Range<u32>,
+    pub side: Range<u32>,
 }
 
 /// The content of consecutive slices.
@@ -54,9 +54,9 @@ pub struct Excerpt {
     pub run: ItemRun,
     /// The time of their entry.
     pub at: Timestamp,
-    pub(crate) kind: u8,
-    pub(crate) data: Blob,
-    pub(crate) side: Blob,
+    pub kind: u8,
+    pub data: Blob,
+    pub side: Blob,
 }
 
 /// A request for items of applied entries. The answer leaves out those that the node cannot read alone.
@@ -73,9 +73,9 @@ pub struct ExcerptRequest {
 #[derive(Clone, Copy, Debug)]
 pub struct Slicer {
     /// Cuts the commands of a payload whose indexes are in the range. The slices ascend.
-    pub(crate) cut: fn(&Bytes, Range<u32>) -> Vec<Slice>,
+    pub cut: fn(&Bytes, Range<u32>) -> Vec<Slice>,
     /// Removes the items outside the range, as far as the encoding allows.
-    pub(crate) narrow: fn(&mut Excerpt, Range<u32>),
+    pub narrow: fn(&mut Excerpt, Range<u32>),
 }
 
 /// The bytes that an answer may still take. Its first slice always fits.
@@ -98,19 +98,19 @@ impl ItemRun {
 }
 
 impl Slice {
-    pub(crate) fn bytes(&self) -> u32 {
+    pub fn bytes(&self) -> u32 {
         self.data
             .end
             .saturating_sub(self.data.start)
             .saturating_add(self.side.end.saturating_sub(self.side.start))
     }
 
-    pub(crate) fn overlaps(&self, run: ItemRun) -> bool {
+    pub fn overlaps(&self, run: ItemRun) -> bool {
         self.index == run.first.index && self.items.start < run.items().end && run.first.item < self.items.end
     }
 
     /// Appends `next`, and returns true, if its items and bytes follow directly.
-    pub(crate) fn absorb(&mut self, next: &Self) -> bool {
+    pub fn absorb(&mut self, next: &Self) -> bool {
         let follows = self.index == next.index
             && self.kind == next.kind
             && self.items.end == next.items.start
@@ -134,7 +134,7 @@ impl Excerpt {
 
 impl Slicer {
     /// Returns the part of a slice that belongs to `wanted`, given the slice's data and side.
-    pub(crate) fn excerpt(
+    pub fn excerpt(
         self,
         wanted: ItemRun,
         at: Timestamp,
@@ -216,4 +216,4 @@ pub const EXCERPT_RUNS_MAX: usize = 256;
 /// The bytes of one answer beside its first slice.
 pub const EXCERPT_BYTES_MAX: u32 = 1 << 20;
 /// A slice of several items has at most this size, so it lies in at most two disk blocks.
-pub(crate) const SLICE_BYTES: u32 = 4096;
+pub const SLICE_BYTES: u32 = 4096;

@@ -13,12 +13,12 @@ pub struct TimeReset {
 
 impl TimeReset {
     /// Returns the new time in milliseconds since the Unix epoch.
-    pub(crate) fn to_ms(self) -> i64 {
+    pub fn to_ms(self) -> i64 {
         (self.to.as_nanos() / 1_000_000).cast_signed()
     }
 
     /// Moves a deadline, so that as much time is left as before. One that never comes stays.
-    pub(crate) fn shift(self, deadline: &mut Timestamp) {
+    pub fn shift(self, deadline: &mut Timestamp) {
         let gap = self.from.since(self.to).as_nanos();
         if deadline.as_nanos() < u64::MAX {
             *deadline = Timestamp::from_nanos(deadline.as_nanos().saturating_sub(gap));
@@ -26,7 +26,7 @@ impl TimeReset {
     }
 
     /// Keeps the time of something that has happened out of the future. Earlier times were right, and stay.
-    pub(crate) fn clamp(self, past: &mut Timestamp) {
+    pub fn clamp(self, past: &mut Timestamp) {
         *past = self.to.min(*past);
     }
 }

@@ -2,24 +2,26 @@
 
 mod format;
 mod model;
+#[cfg(test)]
+mod tests;
 
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use crate::catalog::{Catalog, CatalogError, CatalogState};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::demos::bank::{Bank, BankError, BankState};
-use crate::demos::post::{Post, PostError, PostState};
-use crate::demos::register::{RegisterError, RegisterState, Registers};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::demos::bank::{Bank, BankError, BankState};
+use chronon_core::demos::post::{Post, PostError, PostState};
+use chronon_core::demos::register::{RegisterError, RegisterState, Registers};
 use crate::events::{Events, EventsError, EventsState};
-use crate::kernel::runs::{Needs, Tiered, Upcoming};
-use crate::kernel::{
+use chronon_core::kernel::runs::{Needs, Tiered, Upcoming};
+use chronon_core::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, FreezeRequest, QueryContext, Schema,
 };
 use crate::model::Feature;
-use crate::types::slices::{ExcerptRequest, Slicer};
-use crate::types::{GroupInit, Op, TimeReset, Timestamp};
+use chronon_core::types::slices::{ExcerptRequest, Slicer};
+use chronon_core::types::{GroupInit, Op, TimeReset, Timestamp};
 pub use format::{BuiltinQuery, BuiltinView};
 use model::{Query, View};
 
@@ -49,7 +51,7 @@ pub enum BuiltinState {
 
 /// An error from one of the built-in applications.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum BuiltinError {
     /// An error from the bank.
     #[error(transparent)]
@@ -79,7 +81,7 @@ impl BuiltinState {
 
 impl ChrApplication for Builtin {
     const SCHEMA: Schema = Events::SCHEMA;
-    const TIME_RESET: Option<Schema> = Some(Schema::introducing(Feature::TimeResets));
+    const TIME_RESET: Option<Schema> = Some(Feature::TimeResets.first_schema());
     type State = BuiltinState;
     type QueryRequest = BuiltinQuery;
     type QueryResponse = BuiltinView;

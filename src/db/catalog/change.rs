@@ -7,10 +7,10 @@ use alloc::string::String;
 use super::groups::GroupKey;
 use super::layout::{LayoutCommand, LayoutError, RestoreMark, TopicEntry};
 use super::{CatalogCommand, CatalogError, CatalogState, Endpoint, Topic};
-use crate::codec;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::GroupOptions;
-use crate::types::{Hash, Protocol, Timestamp};
+use chronon_core::types::{Hash, Protocol, Timestamp};
 
 /// Unstable: a change of one topic. Its answer is a [`ChangeAnswer`].
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -24,7 +24,7 @@ pub struct TopicChange {
 
 /// The positional part of a change.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(super) enum Edit {
     Topic(CatalogCommand),
     Layout(LayoutCommand),
@@ -37,8 +37,7 @@ pub(super) enum Edit {
 
 /// Unstable: the result of a [`TopicChange`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum ChangeAnswer {
     /// The topic after the change.
     Changed(Box<TopicEntry>),
@@ -244,9 +243,9 @@ fn hash_of(topic: &Topic) -> Hash {
 mod tests {
     use super::{CatalogCommand, CatalogError, CatalogState, ChangeAnswer, TopicChange, codec};
     use crate::events::TopicConfig;
-    use crate::kernel::Schema;
+    
     use crate::model::Feature;
-    use crate::types::Timestamp;
+    use chronon_core::types::Timestamp;
 
     #[test]
     fn the_second_of_two_changes_from_one_read_is_not_applied() {
@@ -262,7 +261,7 @@ mod tests {
             })
         };
         assert_eq!(alter(&mut state, 7), Err(CatalogError::Malformed), "an earlier build refuses it too");
-        state.schema = Schema::introducing(Feature::TaggedForm);
+        state.schema = Feature::TaggedForm.first_schema();
         assert_eq!(alter(&mut state, 7), Ok(Some(7)));
         assert_eq!(alter(&mut state, 8), Ok(None));
         assert_eq!(state.topic("a".into()).map(|topic| topic.config.pending_max), Ok(7));

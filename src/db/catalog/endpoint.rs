@@ -8,15 +8,15 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::catalog::CatalogError;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::{GroupOptions, Mode, Start};
-use crate::kernel::Schema;
+use chronon_core::kernel::Schema;
 use crate::model::{EndpointSecrets, Feature};
-use crate::types::{Nanos, u64_of};
+use chronon_core::types::{Nanos, u64_of};
 
 /// An endpoint of a topic.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Endpoint {
     /// Its name, unique within the topic.
     pub name: String,
@@ -80,7 +80,7 @@ impl Endpoint {
     /// # Errors
     /// [`CatalogError::BadEndpoint`] or [`CatalogError::TooManyEndpoints`].
     pub fn check_addition(&self, others: &[Self]) -> Result<(), CatalogError> {
-        super::set_endpoint(&mut others.to_vec(), self.clone(), Schema::introducing(Feature::NEWEST))
+        super::set_endpoint(&mut others.to_vec(), self.clone(), Feature::NEWEST.first_schema())
     }
 
     /// Validates the endpoint.

@@ -7,7 +7,7 @@ use alloc::string::String;
 use core::ops::Bound;
 
 use super::{CatalogError, CatalogState};
-use crate::codec;
+use chronon_core::codec;
 use crate::events::GroupOptions;
 
 /// The number of a topic, and the name of its consumer group.
@@ -58,11 +58,11 @@ mod tests {
     use alloc::vec::Vec;
 
     use crate::catalog::{CatalogCommand, CatalogError, CatalogState, ChangeAnswer, TopicChange};
-    use crate::codec;
+    use chronon_core::codec;
     use crate::events::{GroupOptions, Mode, Start, TopicConfig};
-    use crate::kernel::Schema;
+    
     use crate::model::Feature;
-    use crate::types::{Nanos, Timestamp};
+    use chronon_core::types::{Nanos, Timestamp};
 
     fn found(state: &mut CatalogState, mode: Mode) -> Result<Mode, CatalogError> {
         let span = Nanos::from_secs(1);
@@ -85,10 +85,10 @@ mod tests {
     #[test]
     fn the_first_options_of_a_group_hold_until_it_or_its_topic_is_deleted() {
         let state =
-            &mut CatalogState { schema: Schema::introducing(Feature::TaggedForm), ..Default::default() };
+            &mut CatalogState { schema: Feature::TaggedForm.first_schema(), ..Default::default() };
         state.create("a".into(), 2, TopicConfig::default()).unwrap();
         assert_eq!(found(state, Mode::Ordered), Err(CatalogError::Malformed));
-        state.schema = Schema::introducing(Feature::SafeDefaults);
+        state.schema = Feature::SafeDefaults.first_schema();
         assert_eq!(found(state, Mode::Ordered), Ok(Mode::Ordered));
         assert_eq!(found(state, Mode::Shared), Ok(Mode::Ordered));
 

@@ -30,17 +30,17 @@ use core::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::codec;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::coordinator::{self, Coordinator};
 use crate::events::{GroupOptions, NAME_BYTES_MAX, TopicConfig, check_name};
-use crate::kernel::{
+use chronon_core::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, NoRows, QueryContext, Schema, read_rows, write_rows,
 };
 use crate::model::Feature;
 use crate::placement::{Map, MapQuery, MapView};
-use crate::types::{GroupInit, NodeId, TimeReset, Timestamp, u64_of};
+use chronon_core::types::{GroupInit, NodeId, TimeReset, Timestamp, u64_of};
 use access::{AccessPage, AccessQuery, AccessState};
 #[doc(hidden)]
 pub use change::{ChangeAnswer, TopicChange};
@@ -57,7 +57,7 @@ use rebuild::RebuildRow;
 
 /// A command to the catalog. Its body is `codec::encode` of this value.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum CatalogCommand {
     /// Creates a topic. An existing topic with the same number of partitions is left unchanged.
     Create {
@@ -113,7 +113,7 @@ pub enum CatalogCommand {
 
 /// A topic.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Topic {
     /// The topic's id, counted from 1 in order of creation and never reused.
     pub number: u32,
@@ -132,7 +132,7 @@ pub struct Topic {
 /// The encoded value is stored in the client's session and hashed into the group's digest. The text
 /// inside `BadEndpoint` must therefore never change. The `Display` text is not replicated.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum CatalogError {
     /// The body is not a command of the catalog.
     #[error("not a command of a catalog")]
@@ -184,7 +184,7 @@ pub enum CatalogError {
 
 /// A query to the catalog.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum CatalogQuery {
     /// One topic.
     Topic(String),
@@ -223,7 +223,7 @@ pub struct CatalogState {
 
 /// A snapshot row. `LastNumber` comes first.
 #[derive(Clone, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 enum Row {
     LastNumber(u32),
     Topic(String, Topic),
@@ -248,7 +248,7 @@ enum Row {
 
 /// The position of a snapshot row.
 #[derive(Clone, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 enum Key {
     Topic(String),
     Access(access::Key),
@@ -258,14 +258,14 @@ enum Key {
 }
 
 impl ChrApplication for Catalog {
-    const SCHEMA: Schema = Schema::introducing(Feature::NEWEST);
+    const SCHEMA: Schema = Feature::NEWEST.first_schema();
     type State = CatalogState;
     type QueryRequest = CatalogQuery;
     type QueryResponse = Vec<(String, Topic)>;
     type Error = CatalogError;
 
     fn least_schema(&self, _state: &CatalogState) -> Schema {
-        Schema::introducing(Feature::LEAST)
+        Feature::LEAST.first_schema()
     }
 
     fn genesis(&self, _group: &GroupInit) -> CatalogState {

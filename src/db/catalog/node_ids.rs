@@ -5,7 +5,7 @@
 use super::CatalogState;
 use crate::model::Feature;
 use crate::placement::{Change, PlacementCommand, PlacementError};
-use crate::types::NodeId;
+use chronon_core::types::NodeId;
 
 impl CatalogState {
     /// Executes a command on the placement map.

@@ -1,13 +1,13 @@
 //! The catalog's part in rebuilds, which may lose the end of its own log or of another group's.
 
 use super::{CatalogState, NUMBERS_MAX};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::model::{Feature, IDS_SKIPPED, NUMBERS_SKIPPED};
-use crate::types::{Nanos, Timestamp};
+use chronon_core::types::{Nanos, Timestamp};
 
 /// The snapshot's record of the last rebuild.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(super) struct RebuildRow {
     ids_skipped_at: Timestamp,
     doubtful_producer_max: i64,

@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 
 use super::{Catalog, CatalogCommand, CatalogError, CatalogState, Endpoint, Topic};
 use crate::events::TopicConfig;
-use crate::kernel::{ChrApplication, Cursor, Schema};
+use chronon_core::kernel::{ChrApplication, Cursor, Schema};
 use crate::model::EndpointSecrets;
-use crate::types::Nanos;
+use chronon_core::types::Nanos;
 
 #[test]
 fn a_topic_is_created_once_and_keeps_its_partitions() {

@@ -5,14 +5,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::kafka_settings::KafkaSettings;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{Blob, GroupId, Nanos, NodeId};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::{Blob, GroupId, Nanos, NodeId};
 
 /// A command of the catalog's schema 2. Its log form is [`CoordinatorCommand::body`], and its answer is
 /// a `Result<CoordinatorAnswer, CoordinatorError>`.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum CoordinatorCommand {
     /// Sets or removes the host and port at which Kafka clients reach a node.
     Advertise(NodeId, Option<(String, u16)>),
@@ -56,8 +55,7 @@ pub type Listeners = alloc::collections::BTreeMap<String, (String, u16)>;
 
 /// An action on a Kafka group.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum GroupStep {
     /// Joins the next generation. A member without an id gets the second field as its id.
     Join(Join, String),
@@ -79,7 +77,7 @@ pub enum GroupStep {
 
 /// A member as its client names it.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct MemberRef {
     /// Empty for a new member, and for a client that is no member.
     pub id: String,
@@ -91,7 +89,7 @@ pub struct MemberRef {
 
 /// A request to join a Kafka group.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Join {
     /// The member. Its generation is not used.
     pub member: MemberRef,
@@ -118,7 +116,7 @@ pub type TopicPartition = (String, u32);
 
 /// The position of a Kafka group in a partition.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct CommittedOffset {
     /// The sequence number of the next record to read.
     pub offset: i64,
@@ -130,8 +128,7 @@ pub struct CommittedOffset {
 
 /// The name of a transaction. Each front end has names of its own.
 #[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum TransactionKey {
     /// A transactional id, which names one transaction after another.
     Kafka(String),
@@ -146,8 +143,7 @@ pub type ProducerEpoch = (i64, i16);
 
 /// An action on a transaction. The first four are for Kafka's, and the others for the rest.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum TransactionStep {
     /// Fences earlier producers, and aborts their open transaction.
     Init {
@@ -195,7 +191,7 @@ pub enum TransactionStep {
 /// The evidence that a Kafka request is not a delayed one of an earlier transaction. Kafka's requests
 /// do not name their transaction.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Link {
     /// The connection's id, which is unique in the cluster.
     pub connection: u128,

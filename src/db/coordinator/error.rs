@@ -3,13 +3,12 @@
 use alloc::string::String;
 use core::ops::RangeInclusive;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::Nanos;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::Nanos;
 
 /// The reason that the coordinator refused a command. Most are Kafka's errors of similar names.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum CoordinatorError {
     /// A name is empty or too long.
     #[error("the id of a group, member or transaction must have 1 to {ID_BYTES_MAX} bytes")]
@@ -85,8 +84,7 @@ pub enum CoordinatorError {
 
 /// The progress of a transaction.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Phase {
     /// A Kafka producer has begun none yet.
     #[default]

@@ -9,12 +9,12 @@ use super::error::{CoordinatorError as Error, check_id};
 use super::kafka_settings::KafkaSettings;
 use super::views::CoordinatorAnswer;
 use super::{Coordinated, Coordinator};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{NodeId, Timestamp};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::{NodeId, Timestamp};
 
 /// The state that schema 3 adds. It is one snapshot row.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(super) struct Extension {
     settings: KafkaSettings,
     /// The id of the last producer at the deletion of a topic, by the topic's name.

@@ -14,7 +14,7 @@ use super::error::{
 use super::records::Group;
 use super::views::{CoordinatorAnswer as Answer, GroupState, KafkaGroup, Ticket};
 use super::{Cluster, Coordinated, Coordinator};
-use crate::types::{Nanos, Timestamp};
+use chronon_core::types::{Nanos, Timestamp};
 
 impl Coordinator {
     pub(super) fn step_group(

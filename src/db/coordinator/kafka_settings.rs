@@ -1,13 +1,12 @@
 //! The cluster's settings for Kafka clients.
 
 use super::error::{IDLE_MAX, TRANSACTION_TIMEOUT_MAX};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::Nanos;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::Nanos;
 
 /// The settings that Kafka has on each broker. `None` selects the default.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct KafkaSettings {
     /// The longest timeout that a transactional producer may ask for.
     pub transaction_timeout_max: Option<Nanos>,

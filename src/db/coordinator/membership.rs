@@ -16,11 +16,11 @@ use super::commands::{Join, MemberRef};
 use super::error::{CoordinatorError as Error, SESSION_TIMEOUTS, check_id};
 use super::views::GroupState::{self, CompletingRebalance, Empty, PreparingRebalance, Stable};
 use super::views::{Assigned, Generation, KafkaMember};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{Blob, Nanos, TimeReset, Timestamp};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::{Blob, Nanos, TimeReset, Timestamp};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(super) struct Membership {
     pub state: GroupState,
     pub generation: i32,
@@ -36,7 +36,7 @@ pub(super) struct Membership {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 struct Member {
     join: Join,
     assignment: Blob,

@@ -24,10 +24,10 @@ mod views;
 use alloc::string::String;
 use core::ops::Bound;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::model::NUMBERS_SKIPPED;
-use crate::types::{GroupId, TimeReset, Timestamp, usize_of};
+use chronon_core::types::{GroupId, TimeReset, Timestamp, usize_of};
 pub use commands::{
     CommittedOffset, CoordinatorCommand, GroupStep, Join, Link, Listeners, MemberRef, ProducerEpoch,
     TopicPartition, TransactionKey, TransactionStep,
@@ -74,11 +74,11 @@ pub(crate) trait Cluster {
 
 /// A snapshot row.
 #[derive(Clone, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(crate) struct Row(Content);
 
 #[derive(Clone, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 enum Content {
     Summary(Summary),
     Group(String, PlainGroup),
@@ -89,7 +89,7 @@ enum Content {
 
 /// The position of a [`Row`].
 #[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(crate) enum Key {
     Summary,
     Group(String),

@@ -10,7 +10,7 @@ use super::error::{CoordinatorError as Error, METADATA_BYTES_MAX};
 use super::records::{Group, offset_bytes};
 use super::views::{CoordinatorAnswer as Answer, GroupState, Positions};
 use super::{Cluster, Coordinated, Coordinator};
-use crate::types::{Nanos, Timestamp};
+use chronon_core::types::{Nanos, Timestamp};
 
 impl Coordinator {
     pub(super) fn positions_after(&self, name: &String) -> Positions {

@@ -7,11 +7,11 @@ use super::commands::{CommittedOffset, ProducerEpoch, TopicPartition};
 use super::error::Phase;
 use super::membership::Membership;
 use super::views::GroupState;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{GroupId, Nanos, Timestamp};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::{GroupId, Nanos, Timestamp};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(super) struct Group {
     pub membership: Membership,
     /// Each with the revision of its commit. Transactions may complete in another order.
@@ -26,7 +26,7 @@ pub(super) struct Group {
 
 /// The fields of a group that schema 3 adds.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(super) struct Notes {
     /// The member for which each unfinished transaction has staged offsets, by the transaction's number.
     pub stagers: BTreeMap<u64, String>,
@@ -36,7 +36,7 @@ pub(super) struct Notes {
 
 /// The row of a group without notes, which schema 2 has too.
 #[derive(Clone, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(super) struct PlainGroup {
     membership: Membership,
     offsets: BTreeMap<TopicPartition, (CommittedOffset, u64)>,
@@ -46,7 +46,7 @@ pub(super) struct PlainGroup {
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(super) struct Transaction {
     pub owner: Option<String>,
     pub producer: ProducerEpoch,

@@ -10,7 +10,7 @@ use super::error::{IDLE_MAX, OUTCOMES_MAX, Phase};
 use super::records::Transaction;
 use super::views::{Decisions, TransactionView};
 use super::{Cluster, Coordinator};
-use crate::types::{GroupId, Timestamp};
+use chronon_core::types::{GroupId, Timestamp};
 
 impl Coordinator {
     pub(super) fn note_resolved(

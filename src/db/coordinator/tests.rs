@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::CoordinatorAnswer as Answer;
 use super::CoordinatorError as Error;
 use super::*;
-use crate::types::{Blob, Nanos};
+use chronon_core::types::{Blob, Nanos};
 
 #[derive(Default)]
 struct Rig {

@@ -15,7 +15,7 @@ use super::records::{Group, Transaction};
 use super::views::{KafkaTransaction, PreparedTransaction, TransactionView};
 use super::{Cluster, Coordinator};
 use crate::model::UNFINISHED_MAX;
-use crate::types::{GroupId, Nanos, Timestamp};
+use chronon_core::types::{GroupId, Nanos, Timestamp};
 
 impl Coordinator {
     pub(super) fn step_transaction(

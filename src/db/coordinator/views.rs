@@ -7,13 +7,12 @@ use alloc::vec::Vec;
 use super::commands::{CommittedOffset, Listeners, MemberRef, ProducerEpoch, TopicPartition, TransactionKey};
 use super::error::{CoordinatorError, Phase};
 use super::kafka_settings::KafkaSettings;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{Blob, GroupId, Nanos, NodeId, Timestamp};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::{Blob, GroupId, Nanos, NodeId, Timestamp};
 
 /// A query to the coordinator. Its answer has the type of a command's.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum CoordinatorQuery {
     /// Reads the counters and the nodes' addresses.
     Summary,
@@ -50,8 +49,7 @@ pub enum CoordinatorQuery {
 
 /// The result of a command or a query.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum CoordinatorAnswer {
     /// The command has no result.
     Done,
@@ -97,8 +95,7 @@ pub enum CoordinatorAnswer {
 
 /// The committed offsets of some Kafka groups.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Positions {
     /// The coordinator's revision.
     pub revision: u64,
@@ -108,8 +105,7 @@ pub struct Positions {
 
 /// A transactional id of Kafka, with its latest transaction.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct KafkaTransaction {
     /// The transactional id.
     pub id: String,
@@ -129,7 +125,7 @@ pub struct KafkaTransaction {
 
 /// A join or a sync that waits.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Ticket {
     pub(super) group: String,
     /// With the generation that it waits for.
@@ -141,8 +137,7 @@ pub struct Ticket {
 
 /// The coordinator's state apart from groups and transactions.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Summary {
     /// Grows with every command and decision of the coordinator.
     pub revision: u64,
@@ -158,8 +153,7 @@ pub struct Summary {
 
 /// The phase of a Kafka group.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum GroupState {
     /// It has no members.
     #[default]
@@ -174,8 +168,7 @@ pub enum GroupState {
 
 /// The description of a Kafka group.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct KafkaGroup {
     /// Its name.
     pub name: String,
@@ -199,8 +192,7 @@ pub struct KafkaGroup {
 
 /// A member of a Kafka group.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct KafkaMember {
     /// Its id.
     pub id: String,
@@ -218,8 +210,7 @@ pub struct KafkaMember {
 
 /// The result of a join.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Generation {
     /// The caller.
     pub member: MemberRef,
@@ -237,8 +228,7 @@ pub struct Generation {
 
 /// The result of a sync.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Assigned {
     /// The kind of group.
     pub protocol_type: String,
@@ -250,8 +240,7 @@ pub struct Assigned {
 
 /// The description of a transaction.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct TransactionView {
     /// Its number, which is never reused.
     pub number: u64,
@@ -269,8 +258,7 @@ pub struct TransactionView {
 
 /// A named transaction that waits for its client's decision.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct PreparedTransaction {
     /// Its number.
     pub number: u64,
@@ -282,8 +270,7 @@ pub struct PreparedTransaction {
 
 /// Decisions that groups have yet to apply.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Decisions {
     /// Every transaction below this number is complete.
     pub floor: u64,

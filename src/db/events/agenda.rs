@@ -9,10 +9,10 @@
 use alloc::collections::BTreeSet;
 use core::ops::Bound;
 
-use crate::collections::{NumberRun, PersistentMap};
+use chronon_core::collections::{NumberRun, PersistentMap};
 use crate::events::api::values::MemberId;
 use crate::events::seqs::PackedQueue;
-use crate::types::Timestamp;
+use chronon_core::types::Timestamp;
 
 /// A timed action. Alarms with the same time fire in the order of these variants.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd)]

@@ -11,7 +11,6 @@ use crate::events::api::query_answer::EventsView;
 use crate::events::fates::notice_page;
 use crate::events::name::NameHash;
 use crate::events::reading::{PARTITIONS_MAX, ROWS_MAX};
-use crate::kernel::Schema;
 use crate::model::Feature;
 
 impl EventsState {
@@ -24,7 +23,7 @@ impl EventsState {
     fn known_view(&self, query: &EventsQuery) -> Option<EventsView> {
         Some(match query {
             EventsQuery::Schema => EventsView::Schema(self.schema.0),
-            EventsQuery::SupportedSchema => EventsView::Schema(Schema::introducing(Feature::NEWEST).0),
+            EventsQuery::SupportedSchema => EventsView::Schema(Feature::NEWEST.first_schema().0),
             EventsQuery::Partition { topic } => EventsView::Partition(self.partition_of(topic)?.seen()),
             EventsQuery::PartitionsAfter(topic) => {
                 let rows = self.numbers.range(Bound::Excluded(topic)).take(PARTITIONS_MAX);

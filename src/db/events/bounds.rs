@@ -3,7 +3,7 @@
 
 use crate::events::topic::TopicConfig;
 use crate::model::Retention;
-use crate::types::{Nanos, Timestamp};
+use chronon_core::types::{Nanos, Timestamp};
 
 /// Retention bounds. An event that exceeds any of them may be removed.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]

@@ -22,7 +22,7 @@ use crate::events::name::NameHash;
 use crate::events::partition::{Partition, due_ms_from};
 use crate::events::schedule::at_ms;
 use crate::model::PartitionName;
-use crate::types::{Timestamp, u64_of, usize_of};
+use chronon_core::types::{Timestamp, u64_of, usize_of};
 
 impl EventsState {
     /// Prepares or refuses a command of schema 1 that would lose occurrences.

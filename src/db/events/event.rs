@@ -8,17 +8,17 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::JobOptions;
 use crate::events::api::planning::{EarlyDue, ScheduleRole, ScheduleTerms};
 use crate::events::api::split::SplitKey;
 use crate::events::api::values::{Due, Expires, NewEvent};
 use crate::events::name::EventName;
-use crate::types::{Blob, Timestamp};
+use chronon_core::types::{Blob, Timestamp};
 
 /// An event. Its derived encoding serves only recordings, which belong to one build.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct EventData {
     /// The partition key and message id.
     pub name: EventName,
@@ -55,7 +55,6 @@ pub struct EventRef<'a> {
 
 /// The fields that most events lack.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-#[non_exhaustive]
 pub struct OptionalFields {
     /// The names and values of a scheduled webhook's headers. They are secrets, and may be invalid.
     pub webhook_headers: Option<Vec<(String, String)>>,
@@ -91,7 +90,7 @@ pub struct OptionalFields {
 
 /// The settings of one scheduled webhook beside its headers.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct WebhookTerms {
     /// The HTTP method, or empty for POST.
     pub method: String,
@@ -102,7 +101,7 @@ pub struct WebhookTerms {
 /// The place and time at which a cluster first accepted an event. Its text is the event's delivery key.
 /// Clusters share partition ids and offsets, so the time tells their events apart.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct EventOrigin {
     /// The partition's own id.
     pub partition_id: i32,
@@ -127,7 +126,7 @@ impl fmt::Display for EventOrigin {
 
 /// A Kafka record without its value, which is the event's payload.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct RecordParts {
     /// In milliseconds since the Unix epoch.
     pub timestamp: i64,

@@ -13,12 +13,12 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::ops::Bound;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::events::api::answer::Published;
 use crate::events::api::error::Refusal;
 use crate::events::api::values::{GrantId, Source};
-use crate::types::Op;
+use chronon_core::types::Op;
 
 /// The deduplication state for one source.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -30,7 +30,7 @@ pub(in crate::events) struct ForwardDedup {
 
 /// The snapshot row of a source, without its received events.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Origin {
     pub source: Source,
     /// The source's watermark: below its `seq`, every grant up to its `op` has finished.
@@ -41,7 +41,7 @@ pub(in crate::events) struct Origin {
 
 /// The last delivery by which an event arrived.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Received {
     /// The op that granted it.
     pub granted: Op,

@@ -11,7 +11,7 @@ use crate::events::api::values::{Due, Expires, NewEvent};
 use crate::events::event::{EventRef, FieldRow, FieldTable, OptionalFields};
 use crate::events::name::{EventHashes, EventName, NameHash, ordering_hash};
 use crate::model::PartitionName;
-use crate::types::usize_of;
+use chronon_core::types::usize_of;
 
 /// A borrowed [`NewEvent`].
 #[derive(Clone, Debug, Eq, PartialEq)]

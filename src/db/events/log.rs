@@ -7,7 +7,7 @@
 use alloc::vec::Vec;
 
 use super::{BATCH_MAX, EventsState, check_range};
-use crate::collections::sorted::SortedSet;
+use chronon_core::collections::sorted::SortedSet;
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::{EventsAnswer, Published, Settled};
 use crate::events::api::error::EventsError;
@@ -22,7 +22,7 @@ use crate::events::name::NameHash;
 use crate::events::partition::{Changes, Partition};
 use crate::events::schedule::Slot;
 use crate::model::Feature;
-use crate::types::{u64_of, usize_of};
+use chronon_core::types::{u64_of, usize_of};
 
 impl EventsState {
     /// Answers reads in their order. Those after the first `bytes_max` get no runs.

@@ -65,11 +65,11 @@ use alloc::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::collections::PersistentMap;
-use crate::kernel::runs::{Needs, Tiered, Upcoming};
-use crate::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
+use chronon_core::collections::PersistentMap;
+use chronon_core::kernel::runs::{Needs, Tiered, Upcoming};
+use chronon_core::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use crate::model::{Feature, Form, PartitionName};
-use crate::types::{GroupInit, Nanos, Op, Timestamp};
+use chronon_core::types::{GroupInit, Nanos, Op, Timestamp};
 use agenda::Agenda;
 pub use api::answer::{Deliveries, Delivery, EventsAnswer, Published, Settled, answer};
 pub use api::command::{EventsCommand, SettleNotes, Succession, command};
@@ -157,7 +157,7 @@ pub struct EventsState {
 }
 
 impl ChrApplication for Events {
-    const SCHEMA: Schema = Schema::introducing(Feature::NEWEST);
+    const SCHEMA: Schema = Feature::NEWEST.first_schema();
     type State = EventsState;
     type QueryRequest = First<EventsQuery>;
     type QueryResponse = First<EventsView>;
@@ -215,7 +215,7 @@ impl ChrApplication for Events {
     }
 
     fn least_schema(&self, _state: &EventsState) -> Schema {
-        Schema::introducing(Feature::LEAST)
+        Feature::LEAST.first_schema()
     }
 
     /// Allows the commands that let consumers progress or that free space.

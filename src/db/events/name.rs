@@ -2,13 +2,13 @@
 
 use alloc::string::String;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::Numbered;
-use crate::types::{Hash, u64_of};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::Numbered;
+use chronon_core::types::{Hash, u64_of};
 
 /// Identifies an event within a topic, for as long as the partition remembers it.
 #[derive(Clone, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct EventName {
     /// The scope within which the message id is unique. It may be empty.
     pub partition_key: String,
@@ -18,18 +18,18 @@ pub struct EventName {
 
 /// The 128-bit hash that a partition stores for an [`EventName`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct NameHash(u128);
 
 /// The upper half of a [`NameHash`]. An event's record stores only this; with the unique offset, it
 /// finds the full name.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct NameTag(u64);
 
 /// The hashes that a partition stores for an event.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct EventHashes {
     pub name: NameHash,
     /// The [`ordering_hash`] of its key.

@@ -18,7 +18,7 @@ use crate::events::partition::Partition;
 use crate::events::recurring::Recurring;
 use crate::events::schedule::{Record, Slot};
 use crate::model::PartitionName;
-use crate::types::{Op, u64_of};
+use chronon_core::types::{Op, u64_of};
 
 impl EventsState {
     /// Like [`EventsQuery::Kept`], with the records of open transactions. Returns `None` if the topic has none.

@@ -6,13 +6,13 @@
 use core::ops::Bound;
 
 use super::EventsState;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::view::{Inventory, PartitionFacts};
 use crate::model::{Feature, NUMBERS_SKIPPED, PartitionName, UNFINISHED_MAX};
 
 /// The start of the partitions that lost entries may have opened.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(super) struct Rebuilds {
     /// Topics with higher ids were created after the last rebuild. Only the catalog can tell, so this is `None` until a
     /// broker has asked it.

@@ -9,9 +9,9 @@
 
 use core::ops::Bound;
 
-use crate::collections::PersistentMap;
+use chronon_core::collections::PersistentMap;
 use crate::events::api::view::Payloads;
-use crate::types::Op;
+use chronon_core::types::Op;
 
 /// The number of references to each span of the log.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

@@ -13,15 +13,15 @@
 
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::{Numbered, RadixMap};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::{Numbered, RadixMap};
 use crate::events::api::values::Stored;
 use crate::events::name::NameTag;
-use crate::types::{Op, Timestamp, u64_of};
+use chronon_core::types::{Op, Timestamp, u64_of};
 
 /// The state that a partition stores for a scheduled or ready event.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Record {
     pub offset: u64,
     /// In milliseconds since the Unix epoch.
@@ -50,7 +50,7 @@ impl Record {
 
 /// An event's key in the schedule.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Slot {
     /// In milliseconds since the Unix epoch.
     pub due_ms: i64,

@@ -23,7 +23,7 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::EventsState;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Alarm;
 use crate::events::api::error::{EventsError, Refusal};
 use crate::events::backlog::Ready;
@@ -44,13 +44,13 @@ use crate::events::recurring::Recurring;
 use crate::events::schedule::{Record, Slot};
 use crate::events::seqs::{SavedStretch, parts_of};
 use crate::events::topic::TopicConfig;
-use crate::kernel::{Chunk, Cursor, NoRows, Schema, read_rows, write_rows};
+use chronon_core::kernel::{Chunk, Cursor, NoRows, Schema, read_rows, write_rows};
 use crate::model::{Feature, PartitionName};
-use crate::types::{Op, TimeReset, Timestamp};
+use chronon_core::types::{Op, TimeReset, Timestamp};
 
 /// A snapshot row. Rows are numerous and often moved, so large, rare variants are boxed.
 #[derive(Clone, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 enum Row {
     FoldedPartition(Box<Head>),
     Name(NameHash, Accepted),
@@ -88,7 +88,7 @@ enum Row {
 
 /// An entry of the id table whose window begins at its acceptance.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 struct Accepted {
     offset: u64,
     at: Timestamp,
@@ -107,7 +107,7 @@ impl Accepted {
 
 /// The fields of a partition other than its collections.
 #[derive(Clone, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 struct Head {
     number: u32,
     name: PartitionName,
@@ -140,7 +140,7 @@ impl Head {
 
 /// The key of a row within its partition. Rows are written in this order.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 enum RowKey {
     Head,
     Gaps,
@@ -459,7 +459,7 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
         state.rebuilds = rebuilds;
     }
     if let Row::TracksFates | Row::Rebuilds(_) = row {
-        state.schema = schema.max(Schema::introducing(Feature::Fates));
+        state.schema = schema.max(Feature::Fates.first_schema());
         return Some(());
     }
     if let Row::Closed(id, op) = row {

@@ -1,11 +1,10 @@
 //! The status of a delivery, and the rule that sums deliveries up into the status of their event.
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
 /// The status of an event, or of its delivery to one consumer group.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum EventStatus {
     /// The event is not due yet.
     Scheduled,

@@ -4,7 +4,7 @@ use crate::events::api::values::Stored;
 use crate::events::ids::PREFETCH_MAX;
 use crate::events::name::NameTag;
 use crate::events::schedule::{Record, Schedule, Slot};
-use crate::types::{Op, Timestamp};
+use chronon_core::types::{Op, Timestamp};
 
 /// A set of timers. Each takes the same memory as a scheduled event, without its message id.
 #[derive(Clone, Debug, Default)]

@@ -1,12 +1,12 @@
 //! Topic configuration, and the size limits of names and events.
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::model::Retention;
-use crate::types::Nanos;
+use chronon_core::types::Nanos;
 
 /// The configuration of a topic. It is the same in all partitions.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct TopicConfig {
     /// The configuration with the higher revision wins.
     pub revision: u64,

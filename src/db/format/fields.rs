@@ -4,8 +4,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::codec::wire::error::{DecodeError, EncodeError};
-use crate::codec::wire::{Decode, Decoder, Encode, Encoder, impl_borrow_decode};
+use chronon_core::codec::wire::error::{DecodeError, EncodeError};
+use chronon_core::codec::wire::{Decode, Decoder, Encode, Encoder, impl_borrow_decode};
 use crate::model::{EndpointSecrets, PartitionName, Retention};
 
 impl Retention {

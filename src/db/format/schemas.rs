@@ -1,6 +1,7 @@
 //! The schema that introduced each feature.
 
 use crate::model::Feature;
+use chronon_core::kernel::Schema;
 
 impl Feature {
     /// A feature of the newest schema. A consensus group that has it has all others.
@@ -9,8 +10,10 @@ impl Feature {
     /// A feature of the oldest schema under which a node serves.
     pub const LEAST: Self = Self::TaggedForm;
 
-    pub(crate) const fn first_schema(self) -> u32 {
-        match self {
+    /// Returns the first schema that has the feature.
+    #[inline]
+    pub const fn first_schema(self) -> Schema {
+        Schema(match self {
             Self::Fates
             | Self::LateAcks
             | Self::Logs
@@ -48,6 +51,13 @@ impl Feature {
             | Self::Enrolment
             | Self::TimedProducerIds => 3,
             Self::SafeDefaults => 4,
-        }
+        })
+    }
+}
+
+impl From<Feature> for Schema {
+    #[inline]
+    fn from(feature: Feature) -> Self {
+        feature.first_schema()
     }
 }

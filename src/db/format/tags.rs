@@ -4,6 +4,8 @@
 //! number there, so an earlier build finds its commands malformed. Tags are unique within an
 //! application, whose decoder matches on all of them.
 
+pub(crate) use chronon_core::codec::tags::{split, strip};
+
 // Commands of the event database.
 /// The variant index of `EventsCommand::Publish`, which is decoded in place.
 pub(crate) const PUBLISH: u32 = 1;
@@ -31,19 +33,6 @@ pub(crate) const COORDINATOR_QUERY: u8 = b'K';
 pub(crate) const PLACEMENT_QUERY: u8 = b'P';
 pub(crate) const ENTRIES_QUERY: u8 = b'T';
 
-// The node's own queries, to the catalog or the event database, and its answers.
+// The queries that a node answers by itself, for the catalog or the event database.
 pub(crate) const FREEZE_QUERY: u8 = b'F';
-pub(crate) const FREEZE_ANSWER: u32 = 0x46 << 16;
 pub(crate) const EXCERPT_QUERY: u8 = b'X';
-pub(crate) const EXCERPT_ANSWER: u32 = 0x58 << 16;
-pub(crate) const REPAIR: u32 = 0x52 << 16;
-
-/// Splits a command's body into its tag and the rest.
-pub(crate) fn split(body: &[u8]) -> Option<(u32, &[u8])> {
-    body.split_first_chunk().map(|(tag, rest)| (u32::from_le_bytes(*tag), rest))
-}
-
-/// Returns the rest of a command's body, if it has this tag.
-pub(crate) fn strip(body: &[u8], tag: u32) -> Option<&[u8]> {
-    body.strip_prefix(&tag.to_le_bytes())
-}

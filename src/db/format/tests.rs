@@ -9,13 +9,13 @@ use proptest::test_runner::RngSeed;
 use crate::builtin::BuiltinQuery;
 use crate::catalog::LayoutCommand;
 use crate::catalog::access::AccessCommand;
-use crate::codec;
+use chronon_core::codec;
 use crate::coordinator::{CoordinatorCommand, CoordinatorQuery};
 use crate::events::EventsCommand;
-use crate::kernel::Schema;
+use chronon_core::kernel::Schema;
 use crate::model::{EndpointSecrets, Feature, PartitionName, Retention};
 use crate::placement::MapQuery;
-use crate::types::Hash;
+use chronon_core::types::Hash;
 
 #[test]
 fn each_family_keeps_its_tag() {

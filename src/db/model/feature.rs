@@ -2,7 +2,6 @@
 
 /// An ability that a consensus group has from some schema on. Test for it with `Schema::has`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub enum Feature {
     /// Partitions record the status of every event and attempt, and accept `ExtendedCommand`.
     Fates,

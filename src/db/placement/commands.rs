@@ -8,18 +8,17 @@ use alloc::vec::Vec;
 use super::error::{PlacementError, ZONE_BYTES_MAX};
 use super::layout::Layout;
 use super::map::{GROUPS_MAX, GroupEntry, Map, Members, Move, NodeEntry, NodeState, Settings, Usage};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::sorted::Order as _;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::sorted::Order as _;
 use crate::model::Feature;
-use crate::types::{
+use chronon_core::types::{
     ADDRESS_BYTES_MAX, Epoch, GroupId, GroupInit, LEARNERS_MAX, NODE_REPLICAS_MAX, Nanos, NodeId,
     PLACED_NODES_MAX, Protocol, VOTERS_MAX, u64_of, usize_of,
 };
 
 /// An operator's change. Repeating one has no further effect.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Change {
     /// Turns placement on, or changes the [`Settings`] that are given.
     Configure {
@@ -86,7 +85,7 @@ impl Change {
 
 /// A broker's report about its node.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct NodeReport {
     /// The node.
     pub node: NodeId,
@@ -102,8 +101,7 @@ pub struct NodeReport {
 
 /// A command to the map. Its answer is an encoded `Result<(), PlacementError>`.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum PlacementCommand {
     /// An operator's change.
     Change {

@@ -19,7 +19,7 @@ use super::commands::{NodeReport, PlacementCommand};
 use super::layout::Layout;
 use super::map::{GroupEntry, Map, Members, Move, NodeState};
 use super::planner::{Conditions, plan};
-use crate::types::{Epoch, GroupId, MembershipChange, Monotonic, Nanos, NodeId};
+use chronon_core::types::{Epoch, GroupId, MembershipChange, Monotonic, Nanos, NodeId};
 
 /// The controller's memory. A successor starts without it, and so only waits longer.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +33,6 @@ pub struct Controller {
 
 /// The state of the cluster, as its nodes report it.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Observation {
     /// The state of the nodes.
     pub conditions: Conditions,

@@ -1,13 +1,12 @@
 //! The reasons for refusing a placement command.
 
 use super::map::GROUPS_MAX;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{ADDRESS_BYTES_MAX, NODE_REPLICAS_MAX, NodeId, PLACED_NODES_MAX, VOTERS_MAX};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::{ADDRESS_BYTES_MAX, NODE_REPLICAS_MAX, NodeId, PLACED_NODES_MAX, VOTERS_MAX};
 
 /// The reason why the map refused a command. The map is unchanged.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum PlacementError {
     #[error("placement is off; turn it on with `chronon cluster placement --replicas 3`")]

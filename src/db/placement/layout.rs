@@ -4,8 +4,8 @@
 use alloc::vec::Vec;
 
 use super::map::{Map, Move};
-use crate::collections::sorted::{SortedMap, SortedSet};
-use crate::types::{GroupId, NODE_REPLICAS_MAX, NodeId};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::types::{GroupId, NODE_REPLICAS_MAX, NodeId};
 
 /// A projection of the map on which further moves are tried.
 pub(super) struct Layout<'a> {

@@ -11,14 +11,13 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::model::Feature;
-use crate::types::{AssignedGroup, Assignment, Epoch, GroupId, GroupInit, Nanos, NodeId, Protocol, usize_of};
+use chronon_core::types::{AssignedGroup, Assignment, Epoch, GroupId, GroupInit, Nanos, NodeId, Protocol, usize_of};
 
 /// The placement of all groups. It is empty until an operator turns placement on.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Map {
     /// The number of changes so far.
     pub version: u64,
@@ -36,8 +35,7 @@ pub struct Map {
 
 /// The operator's settings.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Settings {
     /// The number of voters of each group.
     pub replicas: u32,
@@ -51,8 +49,7 @@ pub struct Settings {
 
 /// A node.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct NodeEntry {
     /// Its peer address. It is empty until another node reports it.
     pub address: String,
@@ -72,8 +69,7 @@ pub struct NodeEntry {
 
 /// The state of a node. Only an active one keeps or gets replicas.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum NodeState {
     /// It holds its share.
     #[default]
@@ -88,8 +84,7 @@ pub enum NodeState {
 
 /// A consensus group.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct GroupEntry {
     /// Its bootstrap parameters.
     pub init: GroupInit,
@@ -107,8 +102,7 @@ pub struct GroupEntry {
 
 /// The origin and use of a group.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Usage {
     /// Formatting created it. It is never retired, because older topics are routed by these groups.
     Original,
@@ -120,7 +114,7 @@ pub enum Usage {
 
 /// The members of a group in one epoch.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Members {
     /// The epoch.
     pub epoch: Epoch,
@@ -132,8 +126,7 @@ pub struct Members {
 
 /// The move of one replica.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Move {
     /// The member that leaves, unless the group gains a replica.
     pub from: Option<NodeId>,
@@ -145,8 +138,7 @@ pub struct Move {
 
 /// The cause of a move, most urgent first.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Reason {
     /// A voter is dead, or the group has too few.
     Repair,
@@ -162,8 +154,7 @@ pub enum Reason {
 
 /// A query for the map.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum MapQuery {
     /// The map, if its version is above this one.
     After(u64),
@@ -173,8 +164,7 @@ pub enum MapQuery {
 
 /// The answer to a [`MapQuery`].
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct MapView {
     /// The map, or an empty one of version 0 if it is not newer.
     pub map: Map,
@@ -229,7 +219,7 @@ impl Map {
             adopted: adopted.map(|group| group.init.group).collect(),
             peers: peers.into_iter().copied().filter(|peer| *peer != node).collect(),
             copy_rate: self.settings?.move_rate,
-            schema: Feature::Placement.first_schema(),
+            schema: Feature::Placement.first_schema().0,
         })
     }
 

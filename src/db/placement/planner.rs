@@ -11,12 +11,11 @@ use alloc::vec::Vec;
 
 use super::layout::{Layout, rank};
 use super::map::{Map, Move, NodeState, Reason};
-use crate::collections::sorted::Order as _;
-use crate::types::{GroupId, NodeId};
+use chronon_core::collections::sorted::Order as _;
+use chronon_core::types::{GroupId, NodeId};
 
 /// The facts outside the map that a plan depends on.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Conditions {
     /// The nodes that answer and run.
     pub alive: BTreeSet<NodeId>,

@@ -13,7 +13,7 @@ use chronon_broker::api::{
     TransactionRecord,
 };
 use chronon_broker::format::backup::{FileError, Format};
-use chronon_core::catalog::access::SavedAccess;
+use chronon_db::catalog::access::SavedAccess;
 use chronon_wire::proto::ext::backup_record::What;
 
 /// The contents of a whole backup.

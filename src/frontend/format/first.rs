@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use chronon_core::codec;
-use chronon_core::model::EndpointSecrets;
+use chronon_db::model::EndpointSecrets;
 
 use crate::shared::settings;
 use chronon_broker::api::{BackupRecord, Header, PauseGroup, Refused};

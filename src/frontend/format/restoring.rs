@@ -4,7 +4,7 @@ use chronon_broker::api::{
     self as api, LatestRecords, PauseTopic, RecordChoice, RecordOutline, RecordSelection,
 };
 use chronon_broker::format::backup;
-use chronon_core::catalog::access::SavedAccess;
+use chronon_db::catalog::access::SavedAccess;
 use chronon_wire::proto::ext::backup_record::What;
 use chronon_wire::proto::ext::{BackedUpEvent, BackupEnd, BackupRecord, PauseTopicRequest};
 

@@ -3,7 +3,7 @@
 //! It has no field for them. An ending without attempts carries the status word in `why`, and a
 //! message id carries a number above the `BackedUpEnd` values in `end`. Version 0.1.0 treats both as "settled".
 
-use chronon_core::events::{DeadLetter, Ending, EventStatus, NameHash, PastEnd, PastName};
+use chronon_db::events::{DeadLetter, Ending, EventStatus, NameHash, PastEnd, PastName};
 
 use crate::shared::convert::at_ms;
 use crate::shared::fates::read_status;

@@ -1,7 +1,7 @@
 //! Tests that the messages of a backup give back the broker's records, also through a file.
 
-use chronon_core::coordinator::CommittedOffset;
-use chronon_core::events::{
+use chronon_db::coordinator::CommittedOffset;
+use chronon_db::events::{
     DeadLetter, Due, Ending, EventData, EventName, EventOrigin, EventStatus, NameHash, PastEnd, PastName,
     ScheduleTerms,
 };
@@ -15,7 +15,7 @@ use chronon_broker::api::{
 };
 use chronon_broker::config::KeyHash;
 use chronon_broker::format::backup;
-use chronon_core::catalog::access::SavedAccess;
+use chronon_db::catalog::access::SavedAccess;
 use chronon_core::types::Protocol;
 use chronon_wire::proto::ext::backup_record::What;
 use chronon_wire::proto::ext::{self, BackupEnd, BackupHeader};

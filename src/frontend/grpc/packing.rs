@@ -2,7 +2,7 @@
 
 use chronon_broker::api::{EventBatch, JobOptions, Refused};
 use chronon_broker::validate::{Draft, Origin};
-use chronon_core::events::{EventRef, OptionalFields};
+use chronon_db::events::{EventRef, OptionalFields};
 use chronon_wire::batches::{Encoded, IncomingBatch, IncomingEvent};
 use tonic::Status;
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::ops::Deref;
 
-use chronon_core::events::{
+use chronon_db::events::{
     Due, EventData, EventName, Expires, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, Mode, Published, Refusal, Start,
 };
 use chronon_core::types::{Blob, Nanos, Timestamp};
@@ -288,7 +288,7 @@ const NANOS_PER_MS: u64 = 1_000_000;
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::events::{Due, GrantId, MemberId, WHY_BYTES_MAX};
+    use chronon_db::events::{Due, GrantId, MemberId, WHY_BYTES_MAX};
     use chronon_core::types::Op;
     use prost::Message as _;
 

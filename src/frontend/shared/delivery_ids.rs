@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use chronon_broker::api::Membership;
-use chronon_core::events::{GrantId, MemberId};
+use chronon_db::events::{GrantId, MemberId};
 use chronon_core::types::Op;
 
 /// Formats a delivery id: partition, position in the ready sequence, op of the grant, attempt,

@@ -4,7 +4,7 @@
 //! therefore `FAILED_TERMINAL` and a filtered delivery `SKIPPED`; `why` and `status` tell them
 //! apart.
 
-use chronon_core::events::{DeliveryAttempt, DeliveryState, EventStatus, FateReport};
+use chronon_db::events::{DeliveryAttempt, DeliveryState, EventStatus, FateReport};
 
 use super::convert::{millis, signed};
 use chronon_broker::api::{Cancellation, Fate, Obstacle};

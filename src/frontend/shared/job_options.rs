@@ -1,7 +1,7 @@
 //! Converts the protobuf message of an event's options as a job.
 
 use chronon_broker::api::{Field, JobOptions, Refused};
-use chronon_core::events::{BadOption, EventData, Step};
+use chronon_db::events::{BadOption, EventData, Step};
 use chronon_core::types::Nanos;
 use chronon_wire::proto::cronos_db as pb;
 

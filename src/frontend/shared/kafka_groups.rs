@@ -1,7 +1,7 @@
 //! Describes the consumer groups of Kafka clients, for gRPC and HTTP alike.
 
 use chronon_broker::api::{KafkaGroupState, Refused};
-use chronon_core::coordinator::{KafkaGroup, KafkaMember, TopicPartition};
+use chronon_db::coordinator::{KafkaGroup, KafkaMember, TopicPartition};
 use chronon_wire::proto::ext;
 
 pub(crate) fn outline(group: KafkaGroup) -> ext::KafkaGroup {

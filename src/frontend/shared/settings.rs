@@ -1,7 +1,7 @@
 //! Converts the protobuf messages that both gRPC requests and backups hold: a topic's limits, consumer
 //! groups, endpoints and schedules.
 
-use chronon_core::events::Mode;
+use chronon_db::events::Mode;
 use chronon_core::types::Nanos;
 
 use super::convert::{self, Wanted, given_span, span, span_ms};

@@ -9,7 +9,7 @@ use axum::http::HeaderMap;
 use chronon_broker::api::{TRANSACT_BYTES_MAX, Transact};
 use chronon_broker::trace_context::{TRACEPARENT, TRACESTATE, bounded_state, is_parent};
 use chronon_broker::validate::Draft;
-use chronon_core::events::{EventData, META_BYTES_MAX};
+use chronon_db::events::{EventData, META_BYTES_MAX};
 use chronon_wire::limits::CONTENT_BYTES_MAX;
 
 /// The trace context of a request, as meta entries. It is empty if the request has none.

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use chronon_core::events::Published;
+use chronon_db::events::Published;
 use tokio::net::UdpSocket;
 use tokio::sync::Semaphore;
 use tokio::time::{MissedTickBehavior, interval};

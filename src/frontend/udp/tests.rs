@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use chronon_core::events::{Due, Expires};
+use chronon_db::events::{Due, Expires};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;

@@ -3,7 +3,7 @@
 use chronon_broker::api::{
     ConfigureKafka, GetKafkaSettings, LogSetting, LogSettings, Refused, kafka_setting_texts,
 };
-use chronon_core::coordinator::KafkaSettings;
+use chronon_db::coordinator::KafkaSettings;
 use chronon_core::types::Nanos;
 
 use super::cluster::nodes;

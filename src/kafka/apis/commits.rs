@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
 use chronon_broker::api::CommitOffsets;
-use chronon_core::coordinator::CommittedOffset;
+use chronon_db::coordinator::CommittedOffset;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };

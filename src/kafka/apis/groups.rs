@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use chronon_broker::api::{DeleteKafkaGroup, DescribeKafkaGroup, ListKafkaGroups};
-use chronon_core::coordinator::KafkaGroup;
+use chronon_db::coordinator::KafkaGroup;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::list_groups_response::ListedGroup;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronon_broker::api::{ClaimRecords, ClaimedRecords, SharePartition};
 use chronon_broker::kafka::{Acknowledged, ShareSession};
-use chronon_core::events::{CLAIM_MAX, Settled};
+use chronon_db::events::{CLAIM_MAX, Settled};
 use futures_util::{StreamExt as _, stream};
 use kafka_protocol::messages::share_acknowledge_response::{self, ShareAcknowledgeTopicResponse};
 use kafka_protocol::messages::share_fetch_response::{

@@ -4,7 +4,7 @@ use chronon_broker::api::{
     AddToTransaction, CommitOffsets, EndKafkaTransaction, InitProducer, Refused, StageOffsets, Verdict,
 };
 use chronon_broker::kafka::TransactionApi;
-use chronon_core::coordinator::{ProducerEpoch, TopicPartition};
+use chronon_db::coordinator::{ProducerEpoch, TopicPartition};
 use kafka_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };

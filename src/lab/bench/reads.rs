@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use chronon_core::builtin::BuiltinQuery;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_core::codec;
 use chronon_core::node::{About, Freshness, Query, QueryAnswer};
 use chronon_core::types::Blob;

@@ -7,7 +7,7 @@ mod proxy;
 use std::net::IpAddr;
 
 use chronon_broker::api::WebhookUrl;
-use chronon_core::catalog::{ORIGIN_SCHEME, TOPIC_SCHEME};
+use chronon_db::catalog::{ORIGIN_SCHEME, TOPIC_SCHEME};
 use http::Uri;
 use percent_encoding::percent_decode;
 

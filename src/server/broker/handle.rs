@@ -11,7 +11,7 @@ use chronon_broker::api::{
 };
 use chronon_broker::drain::ServingState;
 use chronon_broker::io::Input;
-use chronon_core::catalog::access::AccessState;
+use chronon_db::catalog::access::AccessState;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 

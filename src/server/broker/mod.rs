@@ -23,7 +23,7 @@ use chronon_broker::api::{CallId, Request, SendWebhook, WebhookUrl};
 use chronon_broker::config::{Config, KeyHash, TopicPolicy};
 use chronon_broker::drain::ServingState;
 use chronon_broker::io::{Effect, Input, Post, PostId, PostOutcome};
-use chronon_core::catalog::access::AccessState;
+use chronon_db::catalog::access::AccessState;
 use chronon_core::types::{GroupInit, Monotonic, NodeId, Now, Wall};
 use chronon_text::ZoneTable;
 use tokio::sync::{Notify, mpsc, watch};

@@ -9,8 +9,8 @@ use chronon_broker::report::{
     ScheduleNotice, Skipped,
 };
 use chronon_broker::trace_context::Traced;
-use chronon_core::events::Published;
-use chronon_core::placement::{Map, PlacementCommand};
+use chronon_db::events::Published;
+use chronon_db::placement::{Map, PlacementCommand};
 use chronon_core::types::GroupId;
 
 use super::sample::{KafkaLags, Samples};

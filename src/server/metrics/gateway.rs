@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use chronon_core::placement::Map;
+use chronon_db::placement::Map;
 use chronon_core::types::GroupId;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

@@ -9,7 +9,7 @@ use prometheus_client::registry::{Registry, Unit};
 use super::ages::Ages;
 use super::{Labels, Seconds, signed};
 use chronon_core::node::Role;
-use chronon_core::placement::Map;
+use chronon_db::placement::Map;
 use chronon_wire::status::readiness::has_leader;
 use chronon_wire::status::{ConsensusReport, GroupReport, MemberReport, StatusReport};
 

@@ -5,7 +5,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use chronon_broker::report::Report;
-use chronon_core::events::Published;
+use chronon_db::events::Published;
 
 use super::otlp::{self, KeyValue};
 

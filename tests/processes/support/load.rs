@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use chronon::client::{self, Client, ClientConfig, ClientError};
-use chronon_core::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
+use chronon_db::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::demos::bank::{BankAnswer, BankCommand};
 use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::node::Freshness;

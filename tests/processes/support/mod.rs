@@ -13,7 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use chronon::client::{self, ClientConfig, Connector};
-use chronon_core::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::demos::post::Letter;
 use chronon_core::kernel::SideEffectId;
 use chronon_core::node::Freshness;

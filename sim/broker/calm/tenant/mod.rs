@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use chronon_broker::api::{ConnectionId, Delivered, LogError, Refused, Request, Response};
 use chronon_broker::report::{Report, ScheduleNotice};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::GrantId;
+use chronon_db::events::GrantId;
 use chronon_core::types::GroupId;
 
 use super::super::names::{CALM_PREFIX, CALM_URLS};

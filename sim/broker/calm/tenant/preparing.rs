@@ -6,12 +6,12 @@ use chronon_broker::api::{
     Claims, CreateGroup, CreateTopic, Credential, DescribeTopics, EnableAccess, GroupRequest, KeySource,
     PublishBatch, Refused, Request, Response, SetEndpoint, SetIdentity, SetJwtIssuer, WEBHOOK_ENDPOINT,
 };
-use chronon_core::catalog::PARTITIONS_MAX;
-use chronon_core::catalog::access::{
+use chronon_db::catalog::PARTITIONS_MAX;
+use chronon_db::catalog::access::{
     Action, Allotment, Identity, JwtAlgorithm, JwtIssuer, JwtKey, Pattern, Quota, Right,
 };
-use chronon_core::events::{Mode, TopicConfig};
-use chronon_core::model::Retention;
+use chronon_db::events::{Mode, TopicConfig};
+use chronon_db::model::Retention;
 use chronon_core::types::{Nanos, Timestamp};
 
 use super::super::super::names::{admin_token, wall_ms};

@@ -11,8 +11,8 @@ use chronon_broker::api::{
 };
 use chronon_broker::io::Input;
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
-use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
-use chronon_core::events::{Due, EventData, EventName, Expires, Start, TopicConfig};
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_db::events::{Due, EventData, EventName, Expires, Start, TopicConfig};
 
 use super::super::super::names::{HOUR_MS, START_MS, wall_ms};
 use super::super::label::Label;

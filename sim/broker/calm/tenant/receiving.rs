@@ -7,7 +7,7 @@ use chronon_broker::api::{
 };
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_broker::records::{Records, split_batch};
-use chronon_core::events::{Disposition, Settled};
+use chronon_db::events::{Disposition, Settled};
 
 use super::super::super::fields::{header, settlement};
 use super::super::super::history::Findings;

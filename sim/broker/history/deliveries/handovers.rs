@@ -2,7 +2,7 @@
 
 use chronon_broker::api::Delivered;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Disposition, EventsCommand, Settlement};
+use chronon_db::events::{Disposition, EventsCommand, Settlement};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, Op};
 

@@ -4,7 +4,7 @@ pub(super) mod handovers;
 
 use chronon_broker::api::{Claimed, Delivered, Membership, Refused, Request, Response, Settle};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Disposition, Settled};
+use chronon_db::events::{Disposition, Settled};
 use chronon_core::types::Op;
 
 use super::findings::Findings;

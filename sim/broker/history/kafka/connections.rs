@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use chronon_broker::api::{LogError, Refused, Request};
-use chronon_core::coordinator::CoordinatorError;
-use chronon_core::events::{AppendError, ProducerSequence, Refusal};
+use chronon_db::coordinator::CoordinatorError;
+use chronon_db::events::{AppendError, ProducerSequence, Refusal};
 
 use super::super::findings::Findings;
 

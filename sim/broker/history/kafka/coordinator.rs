@@ -2,7 +2,7 @@
 
 use chronon_broker::api::{CommitOffsets, EndKafkaTransaction, Request, Response};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::coordinator::{KafkaGroup, MemberRef, ProducerEpoch, TopicPartition};
+use chronon_db::coordinator::{KafkaGroup, MemberRef, ProducerEpoch, TopicPartition};
 
 use super::super::findings::Findings;
 use super::records::Records;

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use chronon_broker::api::{SoughtOffset, TruncateLog};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::coordinator::TopicPartition;
+use chronon_db::coordinator::TopicPartition;
 use chronon_core::types::GroupId;
 
 use super::super::super::names::{INPUT, OUTPUT, TABLE, WINDOW, WINDOW_RECORD_BYTES};

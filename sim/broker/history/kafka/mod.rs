@@ -16,7 +16,7 @@ mod timeline;
 
 use chronon_broker::api::{CallId, Refused, Request, Response};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::coordinator::TopicPartition;
+use chronon_db::coordinator::TopicPartition;
 
 use super::super::names::{INPUT, MEMBERS, TABLE, TRANSFORMERS, WORKERS};
 use super::findings::Findings;

@@ -4,7 +4,7 @@ use chronon_broker::api::{
     Claimed, Delivered, Fetch, FetchFrom, Fetched, LogError, Produce, Request, Response, SoughtOffset,
 };
 use chronon_broker::records::Record;
-use chronon_core::coordinator::TopicPartition;
+use chronon_db::coordinator::TopicPartition;
 
 use super::super::super::names::{WINDOW, WINDOW_RECORD_BYTES};
 use super::super::super::tuning::Retention;

@@ -1,8 +1,8 @@
 //! The causes of new events: publishes, replacements, restores and forwards.
 
 use chronon_broker::api::{BackupRecord, IfKnown, Request};
-use chronon_core::catalog::TOPIC_SCHEME;
-use chronon_core::events::{
+use chronon_db::catalog::TOPIC_SCHEME;
+use chronon_db::events::{
     Due, EventName, EventState, EventsQuery, EventsView, Expires, Forwarded, NewEvent, Published, Source,
 };
 use chronon_core::types::Nanos;

@@ -1,8 +1,8 @@
 //! The causes of changes to consumer groups and their deliveries.
 
 use chronon_broker::api::{LetterId, RedriveMatching, Request, Resolution};
-use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
-use chronon_core::events::{
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_db::events::{
     DeadView, Deliveries, Disposition, EventsCommand, MemberId, Settled, Settlement, Start,
 };
 

@@ -3,8 +3,8 @@
 use chronon_broker::api::{
     AttemptReport, BackupRecord, GroupLimits, JobOptions, Request, Restore, TransactionRecord,
 };
-use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
-use chronon_core::events::{
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_db::events::{
     CancelledEvent, CancelledStage, Delivery, EventPlace, EventsAnswer, EventsCommand, EventsQuery,
     EventsView, Holding, MemberId, Moved, MovedPortion, NewEvent, Notice, NoticeSubject, Scope, Settled,
     Settlement, Share, WrittenNotice,

@@ -9,8 +9,8 @@ mod schedules;
 mod transactions;
 
 use chronon_broker::api::Request;
-use chronon_core::events::{AttemptReport, EventName, EventsAnswer, EventsCommand, FieldTable, JobOptions};
-use chronon_core::model::PartitionName;
+use chronon_db::events::{AttemptReport, EventName, EventsAnswer, EventsCommand, FieldTable, JobOptions};
+use chronon_db::model::PartitionName;
 use chronon_core::types::{Blob, GroupId};
 
 use super::super::history::Findings;

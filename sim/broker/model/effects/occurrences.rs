@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use chronon_broker::api::{BackupRecord, CatchUp, Request, Restore};
-use chronon_core::events::{EventName, EventsAnswer, NameHash, NewEvent, Published};
+use chronon_db::events::{EventName, EventsAnswer, NameHash, NewEvent, Published};
 
 use super::super::super::names::START_MS;
 use super::super::ledger::Declared;

@@ -1,7 +1,7 @@
 //! The causes of schedules and their occurrences.
 
 use chronon_broker::api::{Request, ScheduleOptions, SetSchedule, UpdateSchedule, WebhookTiming};
-use chronon_core::events::{
+use chronon_db::events::{
     Due, EventName, EventsCommand, Expires, FieldTable, NewEvent, Published, Rule, ScheduleRole, Transfer,
 };
 use chronon_core::types::CLOCK_JUMP_MAX;

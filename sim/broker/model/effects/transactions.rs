@@ -2,7 +2,7 @@
 
 use chronon_broker::api::{Acknowledgement, CallId, Request, TransactionEnd};
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{Disposition, Published, RecordBatch, Settled, Settlement, StagedAck, StagedPart};
+use chronon_db::events::{Disposition, Published, RecordBatch, Settled, Settlement, StagedAck, StagedPart};
 
 use super::super::intents::events_of;
 use super::super::ledger::{AppendVerdict, Author, Transaction};

@@ -4,7 +4,7 @@ use chronon_broker::api::{
     AccessDescription, ClusterState, ClusterTime, CreateToken, GetScramKeys, KeySource, ListIdentities, Page,
     SetJwtIssuer, SetScramKeys,
 };
-use chronon_core::catalog::access::{AccessState, Allotment, Identity, JwtIssuer, Token};
+use chronon_db::catalog::access::{AccessState, Allotment, Identity, JwtIssuer, Token};
 
 use super::super::rights::Viewer;
 use super::Judge;

@@ -4,12 +4,12 @@ use chronon_broker::api::{
     Backup, BackupRecord, Item, RecordOutline, Restore, RestoreProgress, SavedAck, TransactionRecord,
 };
 use chronon_broker::format::backup::{decode, encode, outline};
-use chronon_core::catalog::access::{Identity, SavedAccess, Token};
+use chronon_db::catalog::access::{Identity, SavedAccess, Token};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
-use chronon_core::events::{EventsQuery, EventsView, Expires, NoticeSubject};
+use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
+use chronon_db::events::{EventsQuery, EventsView, Expires, NoticeSubject};
 use chronon_core::kernel::Schema;
-use chronon_core::model::Feature;
+use chronon_db::model::Feature;
 
 use super::super::effects::{is_marked, notice_key, saved_acks};
 use super::super::logs::{Place, number_of};

@@ -5,8 +5,8 @@ use chronon_broker::api::{
     Membership, PauseGroup, RedriveMatching, Request, Resolution, ResolveDead, SeekGroup, Settle,
     Settlements, Sought,
 };
-use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
-use chronon_core::events::{
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_db::events::{
     DeadView, Delivery, Disposition, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId,
     GroupOptions, MemberId, Mode, Settled, Settlement, Start,
 };

@@ -6,8 +6,8 @@ use chronon_broker::api::{
     Replaced, Request, RescheduleEvents, Rescheduled, Restore, RestoreProgress, StoredEvent,
     TransactionRecord,
 };
-use chronon_core::catalog::access::Action;
-use chronon_core::events::{
+use chronon_db::catalog::access::Action;
+use chronon_db::events::{
     Due, EventData, EventName, EventStatus, EventsAnswer, EventsCommand, Expires, FateReport, Published,
     Stored,
 };

@@ -5,7 +5,7 @@ use chronon_broker::api::{
     DescribeGroupJobs, GroupJobs, GroupTasks, Item, ListRuns, Outcome, Run, ScheduleOptions, SetGroupLimits,
     Settle, Settlements,
 };
-use chronon_core::events::{
+use chronon_db::events::{
     CancelledStage, Disposition, EventName, EventOutcome, EventStatus, EventsQuery, EventsView, Settled,
 };
 

@@ -5,8 +5,8 @@ use chronon_broker::api::{
     LogError, Verdict,
 };
 use chronon_broker::records::Records;
-use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, KafkaSettings, KafkaTransaction};
-use chronon_core::events::{EventsQuery, EventsView, LogId, ProducerView};
+use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, KafkaSettings, KafkaTransaction};
+use chronon_db::events::{EventsQuery, EventsView, LogId, ProducerView};
 
 use super::super::logs::number_of;
 use super::super::rights::Viewer;

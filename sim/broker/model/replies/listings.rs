@@ -5,9 +5,9 @@ use chronon_broker::api::{
     EventFilter, Item, Letter, LetterOrder, ListDead, ListDue, ListEvents, ListScheduled, ListedEvent, Page,
     Request, StoredEvent, Tail,
 };
-use chronon_core::catalog::access::Action;
+use chronon_db::catalog::access::Action;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{EventStatus, KeptFrom, KeptView, Stored};
+use chronon_db::events::{EventStatus, KeptFrom, KeptView, Stored};
 use chronon_core::types::{GroupId, Timestamp};
 
 use super::super::call::{Listing, Row};

@@ -6,7 +6,7 @@ use chronon_broker::api::{
     UpdateSchedule, WebhookOutcome, WebhookTiming,
 };
 use chronon_broker::format::unfold;
-use chronon_core::events::{
+use chronon_db::events::{
     EventData, EventName, EventStatus, EventsCommand, FateReport, NamedEvents, RecurringView,
 };
 

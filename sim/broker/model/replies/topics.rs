@@ -7,9 +7,9 @@ use chronon_broker::api::{
     KnownTopic, ListEndpoints, Partition, PauseTopic, RemoveEndpoint, Retained, RunRetention, Selected,
     SelectedState, SetEndpoint, SetFilteredEndpoint, SplitTopic, TopicSplit, TopicState,
 };
-use chronon_core::catalog::access::Action;
-use chronon_core::catalog::{Endpoint, PARTITIONS_MAX};
-use chronon_core::events::{EventsAnswer, PartitionView, TopicConfig};
+use chronon_db::catalog::access::Action;
+use chronon_db::catalog::{Endpoint, PARTITIONS_MAX};
+use chronon_db::events::{EventsAnswer, PartitionView, TopicConfig};
 
 use super::super::logs::Place;
 use super::super::rights::Viewer;

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use chronon_broker::api::{
     CreateGroup, CreateLog, DescribeTopics, GroupRequest, GrowLog, LogError, Request, Response, TruncateLog,
 };
-use chronon_core::events::{Mode, Start};
+use chronon_db::events::{Mode, Start};
 use chronon_core::types::Nanos;
 
 use super::super::super::names::{INPUT, OUTPUT, TABLE, WINDOW, WORKERS};

@@ -2,8 +2,8 @@
 
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::coordinator::{ProducerEpoch, TopicPartition};
-use chronon_core::events::{Due, ProducerSequence};
+use chronon_db::coordinator::{ProducerEpoch, TopicPartition};
+use chronon_db::events::{Due, ProducerSequence};
 
 use super::super::super::history::kafka::Sent;
 use super::super::super::names::{TABLE, WINDOW, WINDOW_RECORD_BYTES};

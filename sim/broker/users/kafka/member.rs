@@ -5,7 +5,7 @@ use chronon_broker::api::{
     CommitOffsets, DescribeKafkaGroup, JoinKafkaGroup, KafkaHeartbeat, LeaveKafkaGroup, Response,
     SyncKafkaGroup,
 };
-use chronon_core::coordinator::{
+use chronon_db::coordinator::{
     CommittedOffset, CoordinatorError as Error, Generation, Join, KafkaGroup, MemberRef,
 };
 use chronon_core::types::{Blob, Nanos};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use chronon_broker::api::{CallId, LogError, Produce, Refused, Response};
 use chronon_broker::kafka::{Code, ConnectionState, Flight, Lane, QueuedBatch, Reaction};
-use chronon_core::coordinator::TopicPartition;
-use chronon_core::events::AppendError;
+use chronon_db::coordinator::TopicPartition;
+use chronon_db::events::AppendError;
 
 use super::super::super::history::kafka::{LaneHistory, ProduceReply, id_in_transaction, is_passing};
 use super::super::calls::{Caller, TIMEOUT_NS, Turn};

@@ -6,7 +6,7 @@ use chronon_broker::api::{
     DescribeTopics, Fetch, FetchFrom, ListOffset, LogError, Request, Response, SoughtOffset,
 };
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::coordinator::TopicPartition;
+use chronon_db::coordinator::TopicPartition;
 
 use super::super::super::history::kafka::{batches_of, number_of};
 use super::super::super::names::{INPUT, TABLE};

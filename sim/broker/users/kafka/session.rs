@@ -4,8 +4,8 @@
 
 use chronon_broker::api::{CallId, Handshake, LogError, Refused, Request, Response};
 use chronon_broker::kafka::{Code, ConnectionState, TransactionApi};
-use chronon_core::coordinator::CoordinatorError::{Concurrent, StaleLink};
-use chronon_core::coordinator::Link;
+use chronon_db::coordinator::CoordinatorError::{Concurrent, StaleLink};
+use chronon_db::coordinator::Link;
 
 use super::super::super::history::kafka::check_transaction_code;
 use super::super::calls::{Caller, TIMEOUT_NS, Turn};

@@ -8,7 +8,7 @@ use chronon_broker::api::{
     Acknowledgement, BeginTransaction, Claim, Claimed, Delivered, EndTransaction, GroupRequest, Request,
     Response, Stage, Transact, TransactionEnd,
 };
-use chronon_core::events::{Due, EventData};
+use chronon_db::events::{Due, EventData};
 use chronon_core::types::Nanos;
 
 use super::super::super::history::kafka::{NUMBER_HEADER, Outcome, Sent};

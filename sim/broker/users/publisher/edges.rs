@@ -3,7 +3,7 @@
 
 use chronon_broker::api::{DescribeTopics, Publish, Refused, Request, Response, WhenFull};
 use chronon_broker::validate::{Draft, Origin};
-use chronon_core::events::EventData;
+use chronon_db::events::EventData;
 use chronon_core::types::Blob;
 
 use super::super::calls::{Caller, Turn};

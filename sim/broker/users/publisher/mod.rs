@@ -6,7 +6,7 @@ mod edges;
 use std::collections::VecDeque;
 
 use chronon_broker::api::{Publish, PublishBatch, Request, WhenFull};
-use chronon_core::events::{Due, EventData, Expires};
+use chronon_db::events::{Due, EventData, Expires};
 use chronon_core::types::Blob;
 
 use super::super::names::{NEVER_MS, ORDERS, RED};

@@ -8,9 +8,9 @@ use chronon_broker::api::{
     Restore, RestoreProgress, SeekGroup, SoughtOffset,
 };
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
-use chronon_core::coordinator::{CommittedOffset, MemberRef, TopicPartition};
-use chronon_core::events::{AppendError, ProducerSequence, Start, TopicConfig};
-use chronon_core::model::Retention;
+use chronon_db::coordinator::{CommittedOffset, MemberRef, TopicPartition};
+use chronon_db::events::{AppendError, ProducerSequence, Start, TopicConfig};
+use chronon_db::model::Retention;
 use chronon_core::types::Nanos;
 
 use self::records::{

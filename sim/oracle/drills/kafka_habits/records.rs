@@ -10,8 +10,8 @@ use chronon_broker::kafka::{Code, ShareSession};
 use chronon_broker::records::{
     BatchError, BatchWriter, Headers, ProducedBatch, Record, Records, split_batch,
 };
-use chronon_core::coordinator::{Join, MemberRef};
-use chronon_core::events::ProducerSequence;
+use chronon_db::coordinator::{Join, MemberRef};
+use chronon_db::events::ProducerSequence;
 use chronon_core::types::{Blob, Nanos};
 
 use super::super::site::Site;

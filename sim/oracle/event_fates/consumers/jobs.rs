@@ -1,6 +1,6 @@
 //! A consumer group's timeouts, workers, reservations and cancelled events.
 
-use chronon_core::events::{Delivery, Disposition, GrantId, GroupLimits, MemberId, Settlement};
+use chronon_db::events::{Delivery, Disposition, GrantId, GroupLimits, MemberId, Settlement};
 use chronon_core::types::{Nanos, Op};
 
 use super::Consumers;

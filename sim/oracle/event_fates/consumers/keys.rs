@@ -1,7 +1,7 @@
 //! Checks the order of each key's deliveries in an ordered consumer group (`KeyOrder`).
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::DeliveryState;
+use chronon_db::events::DeliveryState;
 
 use super::{Consumers, is_in_progress};
 use crate::oracle::event_fates::Compared;

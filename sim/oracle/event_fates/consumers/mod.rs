@@ -5,7 +5,7 @@ mod keys;
 mod staged;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{
+use chronon_db::events::{
     Deliveries, Delivery, DeliveryState, Disposition, GrantId, GroupOptions, GroupView, MemberId, Mode,
     Settled, Settlement,
 };

@@ -1,6 +1,6 @@
 //! Acknowledgements that wait for the decision of a transaction.
 
-use chronon_core::events::{DeliveryState, Disposition, Settlement, StagedAck};
+use chronon_db::events::{DeliveryState, Disposition, Settlement, StagedAck};
 
 use super::{Consumers, is_held};
 use crate::oracle::event_fates::Compared;

@@ -3,7 +3,7 @@
 mod singletons;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::JobOptions;
+use chronon_db::events::JobOptions;
 use chronon_core::types::Blob;
 
 use crate::oracle::time_step::StepBack;

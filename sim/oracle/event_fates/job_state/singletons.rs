@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{EventName, EventStatus, EventsQuery, EventsState, EventsView, KeptFrom};
-use chronon_core::model::PartitionName;
+use chronon_db::events::{EventName, EventStatus, EventsQuery, EventsState, EventsView, KeptFrom};
+use chronon_db::model::PartitionName;
 
 #[derive(Clone, Debug, Default)]
 pub(in crate::oracle::event_fates) struct Singletons {

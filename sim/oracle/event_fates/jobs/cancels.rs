@@ -1,7 +1,7 @@
 //! Follows the cancels of events in any unfinished state. `steps/jobs` checks which ready events they may take.
 
-use chronon_core::events::{CancelledEvent, CancelledStage, EventPlace, EventsCommand};
-use chronon_core::model::PartitionName;
+use chronon_db::events::{CancelledEvent, CancelledStage, EventPlace, EventsCommand};
+use chronon_db::model::PartitionName;
 
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;

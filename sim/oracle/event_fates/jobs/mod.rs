@@ -4,9 +4,9 @@
 mod cancels;
 mod outcomes;
 
-use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
-use chronon_core::events::{Due, EventName, EventsAnswer, EventsCommand, EventsError, JobOptions, Published};
-use chronon_core::model::PartitionName;
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_db::events::{Due, EventName, EventsAnswer, EventsCommand, EventsError, JobOptions, Published};
+use chronon_db::model::PartitionName;
 use chronon_core::types::{Nanos, Op};
 
 use super::Compared;

@@ -1,10 +1,10 @@
 //! Checks that a partition keeps exactly the results, workers and stack traces of its settlements (`OutcomeKept`).
 //! No run fills the budgets of those.
 
-use chronon_core::events::{
+use chronon_db::events::{
     AttemptDetail, Disposition, EventOutcome, EventsQuery, EventsState, EventsView, Settled, Settlement,
 };
-use chronon_core::model::PartitionName;
+use chronon_db::model::PartitionName;
 
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;

@@ -2,7 +2,7 @@
 
 use chronon_broker::records::Records;
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{
+use chronon_db::events::{
     AppendError, Due, EventName, LogId, MarkedRecord, RecordBatch, Refusal, STAGED_MAX, Stored,
 };
 

@@ -1,10 +1,10 @@
 //! Checks truncation, key compaction, and the log that Kafka clients read.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{
+use chronon_db::events::{
     EventsQuery, EventsView, Grace, HoldChange, KeptFrom, KeptView, LogId, LogRun, StablePage, Stored,
 };
-use chronon_core::model::PartitionName;
+use chronon_db::model::PartitionName;
 use chronon_core::types::{Nanos, Timestamp};
 
 use super::{Log, Logs, Target};

@@ -1,7 +1,7 @@
 //! The sequence numbers of a topic's idempotent producers.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{AppendError, ProducerSequence};
+use chronon_db::events::{AppendError, ProducerSequence};
 use chronon_core::types::Nanos;
 
 use crate::oracle::time_step::StepBack;

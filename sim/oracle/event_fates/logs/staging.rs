@@ -2,7 +2,7 @@
 
 use std::mem::discriminant;
 
-use chronon_core::events::{
+use chronon_db::events::{
     EventsAnswer, JobOptions, LogId, NewEvent, Published, Refusal, STAGED_MAX, Settled, StagedAck,
     StagedPart, Stored,
 };

@@ -1,8 +1,8 @@
 //! Checks the index by which a read of a log seeks a time.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{EventsQuery, EventsState, EventsView, LogId, LogRead};
-use chronon_core::model::PartitionName;
+use chronon_db::events::{EventsQuery, EventsState, EventsView, LogId, LogRead};
+use chronon_db::model::PartitionName;
 
 use crate::oracle::event_fates::broken::Broken;
 use crate::oracle::event_fates::topic::Topic;

@@ -1,7 +1,7 @@
 //! The transactions that one consensus group takes part in.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::LogId;
+use chronon_db::events::LogId;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Transactions {

@@ -1,8 +1,8 @@
 //! Follows the records that transactions append to a log at once.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{EventsQuery, EventsState, EventsView, KeptFrom, RecordBatch};
-use chronon_core::model::{PartitionName, Retention};
+use chronon_db::events::{EventsQuery, EventsState, EventsView, KeptFrom, RecordBatch};
+use chronon_db::model::{PartitionName, Retention};
 
 use super::Target;
 use crate::oracle::event_fates::broken::Broken;

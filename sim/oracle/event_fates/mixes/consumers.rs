@@ -1,6 +1,6 @@
 //! The commands of consumers, and those that administer their groups.
 
-use chronon_core::events::{
+use chronon_db::events::{
     Delivery, Disposition, EventsCommand, EventsQuery, EventsView, GrantId, GroupChange, GroupOptions,
     MemberId, Mode, SettleNotes, Settlement, Start,
 };

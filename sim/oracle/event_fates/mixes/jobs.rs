@@ -1,7 +1,7 @@
 //! The options of jobs, the reports of settlements, and the commands about jobs.
 
-use chronon_core::builtin::BuiltinState;
-use chronon_core::events::{
+use chronon_db::builtin::BuiltinState;
+use chronon_db::events::{
     Amount, AttemptReport, Direction, Disposition, Due, EventPlace, EventsCommand, EventsQuery, EventsView,
     GroupLimits, JobOptions, KeptFrom, KeptView, MemberId, Mode, NewEvent, PortionChange, Rate, Share,
     WrittenNotice, flow_hash,

@@ -1,7 +1,7 @@
 //! The commands of Kafka producers, transactions and key compaction.
 
-use chronon_core::builtin::BuiltinState;
-use chronon_core::events::{
+use chronon_db::builtin::BuiltinState;
+use chronon_db::events::{
     EventStatus, EventsAnswer, EventsCommand, EventsQuery, EventsView, HoldChange, KeptFrom, LogId,
     MarkedRecord, PlacedEvent, ProducerSequence, RecordBatch, StagedAck, StagedPart,
 };

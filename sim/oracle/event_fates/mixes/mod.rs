@@ -16,10 +16,10 @@ mod topic;
 
 use std::fmt::Write as _;
 
-use chronon_core::builtin::Builtin;
-use chronon_core::events::{Delivery, EventsAnswer, EventsCommand, MemberId, ProducerSequence};
+use chronon_db::builtin::Builtin;
+use chronon_db::events::{Delivery, EventsAnswer, EventsCommand, MemberId, ProducerSequence};
 use chronon_core::kernel::{ChrApplication, Outcome, Schema};
-use chronon_core::model::PartitionName;
+use chronon_db::model::PartitionName;
 
 use self::jobs::Theme;
 use self::run::{Line, Order, Run};

@@ -1,6 +1,6 @@
 //! The commands of native publishers, forwarders, restores and schedules.
 
-use chronon_core::events::{
+use chronon_db::events::{
     DeadLetter, Declaration, Due, Ending, EventName, EventStatus, EventsCommand, EventsQuery, EventsView,
     Expires, Forwarded, GrantId, NameHash, NewEvent, PastEnd, PastName, RestoredEvent, Rule, Source,
     Succession,

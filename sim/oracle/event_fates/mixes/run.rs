@@ -1,7 +1,7 @@
 //! Drives the real executor and the oracle with the same entries, without a cluster.
 
-use chronon_core::builtin::BuiltinState;
-use chronon_core::events::{
+use chronon_db::builtin::BuiltinState;
+use chronon_db::events::{
     Encoding, Events, EventsCommand, EventsQuery, EventsState, EventsView, FieldTable, GroupView, JobOptions,
     LogId, OptionalFields,
 };

@@ -1,7 +1,7 @@
 //! Plain events, batches and members, for the mixes and for the tests of the oracle.
 
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
-use chronon_core::events::{Due, EventName, Expires, MemberId, NewEvent, RecordBatch};
+use chronon_db::events::{Due, EventName, Expires, MemberId, NewEvent, RecordBatch};
 use chronon_core::types::Blob;
 
 pub(crate) fn name(id: &str) -> EventName {

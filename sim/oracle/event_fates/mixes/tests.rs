@@ -1,7 +1,7 @@
 //! Tests that the oracle accepts the mixes, and that they reach every kind of answer.
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{
+use chronon_db::events::{
     AppendError, Due, EventsAnswer, EventsCommand, Expires, GroupOptions, JobOptions, LogId, Mode, Settled,
     StagedPart, Start, TopicConfig,
 };

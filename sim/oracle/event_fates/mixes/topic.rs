@@ -1,9 +1,9 @@
 //! The commands that change, shorten, split and delete the topic.
 
-use chronon_core::events::{
+use chronon_db::events::{
     Carried, Due, EventsCommand, EventsQuery, EventsView, Held, Holder, InheritedGroup, KeyHalf, TopicConfig,
 };
-use chronon_core::model::Retention;
+use chronon_db::model::Retention;
 use chronon_core::types::Timestamp;
 
 use super::Users;

@@ -1,6 +1,6 @@
 //! The parts of a log entry that concern one topic.
 
-use chronon_core::events::{EventsAnswer, EventsCommand, EventsError, StagedAck};
+use chronon_db::events::{EventsAnswer, EventsCommand, EventsError, StagedAck};
 
 use crate::oracle::event_fates::arrivals::Arrival;
 

@@ -1,7 +1,7 @@
 //! Checks the start of a topic's log, and the events that key compaction removes.
 
-use chronon_core::events::{DeliveryState, EventsCommand, GroupView, Mode};
-use chronon_core::model::Retention;
+use chronon_db::events::{DeliveryState, EventsCommand, GroupView, Mode};
+use chronon_db::model::Retention;
 
 use super::acts::{Act, Effect};
 use super::picture::{Change, Picture};

@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use chronon_core::events::{EventsCommand, EventsError, GroupOptions};
+use chronon_db::events::{EventsCommand, EventsError, GroupOptions};
 use chronon_core::types::Nanos;
 
 use super::acts::Said;

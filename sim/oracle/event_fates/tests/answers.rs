@@ -1,9 +1,9 @@
 //! Tests that a reply must match the log's outcome for some copy of the request.
 
 use bytes::Bytes;
-use chronon_core::builtin::Builtin;
+use chronon_db::builtin::Builtin;
 use chronon_core::codec;
-use chronon_core::events::{Due, EventsCommand, TopicConfig};
+use chronon_db::events::{Due, EventsCommand, TopicConfig};
 use chronon_core::kernel::{Batch, Command, Executor, Outcome, Schema};
 use chronon_core::node::{Answer, Limits, Timeouts};
 use chronon_core::types::{

@@ -1,7 +1,7 @@
 //! Tests of restored backups: settled events stay settled, and message ids deduplicate without
 //! their events.
 
-use chronon_core::events::{
+use chronon_db::events::{
     Due, Ending, EventStatus, EventsAnswer, EventsCommand, Mode, NameHash, PastEnd, PastName, Published,
     RestoredEvent,
 };

@@ -1,6 +1,6 @@
 //! Tests that a consumer gets no more deliveries than it claims.
 
-use chronon_core::events::{
+use chronon_db::events::{
     Deliveries, Delivery, DeliveryState, EventsAnswer, EventsCommand, GrantId, MemberId, Mode,
 };
 use chronon_core::types::{Nanos, Op, Timestamp};

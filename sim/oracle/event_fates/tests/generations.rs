@@ -1,6 +1,6 @@
 //! Tests of pausing, seeking and deleting consumer groups and topics.
 
-use chronon_core::events::{Disposition, EventsAnswer, EventsCommand, Mode, Settlement, Start, TopicConfig};
+use chronon_db::events::{Disposition, EventsAnswer, EventsCommand, Mode, Settlement, Start, TopicConfig};
 use chronon_core::types::Op;
 
 use super::{ANNE, BERT, Script, Seen, group, options, processing, ready, topic};

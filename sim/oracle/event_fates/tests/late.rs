@@ -1,6 +1,6 @@
 //! Tests both sides of the rule for late acknowledgements.
 
-use chronon_core::events::{
+use chronon_db::events::{
     Deliveries, DeliveryState, Disposition, EventsAnswer, EventsCommand, GrantId, MemberId, Mode,
     SettleNotes, Settled, Settlement,
 };

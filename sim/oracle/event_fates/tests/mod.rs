@@ -11,13 +11,13 @@ mod sources;
 mod steps;
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
-use chronon_core::events::{
+use chronon_db::events::{
     DeadLetter, Deliveries, Delivery, DeliveryState, Disposition, Due, EventState, EventView, EventsAnswer,
     EventsCommand, EventsQuery, EventsView, Expires, GrantId, GroupOptions, GroupView, KeptFrom, KeptView,
     MemberId, Mode, PartitionView, Published, RecurringView, SettleNotes, Settled, Settlement, Start, Stored,
     TopicConfig,
 };
-use chronon_core::model::PartitionName;
+use chronon_db::model::PartitionName;
 use chronon_core::types::{Nanos, Op, Timestamp};
 
 use super::Compared;

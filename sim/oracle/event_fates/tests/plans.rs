@@ -1,6 +1,6 @@
 //! Tests that recurring schedules are planned in time and without gaps.
 
-use chronon_core::events::{
+use chronon_db::events::{
     Due, EventsAnswer, EventsCommand, Mode, Published, RecurringView, Rule, Succession,
 };
 use chronon_core::types::Op;

@@ -1,6 +1,6 @@
 //! Tests that an event is forwarded between topics exactly once.
 
-use chronon_core::events::{
+use chronon_db::events::{
     Deliveries, Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantId, Mode, Published,
     SettleNotes, Settled, Settlement, Source,
 };

@@ -1,6 +1,6 @@
 //! Tests of the selection and the batches of a restore.
 
-use chronon_core::events::{Due, EventName};
+use chronon_db::events::{Due, EventName};
 
 use super::*;
 

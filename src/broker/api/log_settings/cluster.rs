@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use chronon_core::catalog::PARTITIONS_MAX;
+use chronon_db::catalog::PARTITIONS_MAX;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::coordinator::KafkaSettings;
+use chronon_db::coordinator::KafkaSettings;
 use chronon_core::types::Nanos;
 
 /// Reads the settings.

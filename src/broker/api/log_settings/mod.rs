@@ -5,8 +5,8 @@ mod cluster;
 use std::collections::BTreeMap;
 
 use chronon_core::codec::wire::EncodeDerive as Encode;
-use chronon_core::events::TopicConfig;
-use chronon_core::model::Retention;
+use chronon_db::events::TopicConfig;
+use chronon_db::model::Retention;
 use chronon_core::types::Nanos;
 
 use super::topics::KnownTopic;

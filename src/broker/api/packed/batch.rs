@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 use chronon_core::codec::wire::error::{DecodeError, EncodeError};
 use chronon_core::codec::wire::{self, Decode, Decoder, Encode, Encoder, Writer as _};
-use chronon_core::events::{EventData, EventRef, PackedEvents};
+use chronon_db::events::{EventData, EventRef, PackedEvents};
 
 /// Events, each with its topic.
 #[derive(Clone, Default)]

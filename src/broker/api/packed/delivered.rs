@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 use chronon_core::codec::wire::error::EncodeError;
 use chronon_core::codec::wire::{Encode, Encoder, Writer as _};
-use chronon_core::events::{EventData, EventRef, OptionalFields, PackedEvent};
+use chronon_db::events::{EventData, EventRef, OptionalFields, PackedEvent};
 
 use crate::trace_context::Traced;
 

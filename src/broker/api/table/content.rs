@@ -1,6 +1,6 @@
 //! The events in a call or in its reply. A user may neither write reserved meta nor read secrets.
 
-use chronon_core::events::EventData;
+use chronon_db::events::EventData;
 
 use crate::api::{
     Claimed, ClaimedRecords, Inspected, Letter, ListedEvent, Page, Publish, PublishBatch, ReplaceEvent,

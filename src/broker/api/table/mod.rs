@@ -14,15 +14,15 @@ mod rights;
 
 use std::sync::Arc;
 
-use chronon_core::catalog::Endpoint;
-use chronon_core::catalog::access::Action::{self, Consume, Manage, Read};
-use chronon_core::catalog::access::{self as rules, JwtIssuer, Token};
+use chronon_db::catalog::Endpoint;
+use chronon_db::catalog::access::Action::{self, Consume, Manage, Read};
+use chronon_db::catalog::access::{self as rules, JwtIssuer, Token};
 use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::coordinator::{
+use chronon_db::coordinator::{
     Assigned, Generation, KafkaGroup, KafkaSettings, KafkaTransaction, Link, PreparedTransaction,
     ProducerEpoch,
 };
-use chronon_core::events::{EventData, ProducerView};
+use chronon_db::events::{EventData, ProducerView};
 
 use super::error::Refused;
 use super::{

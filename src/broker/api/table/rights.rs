@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use chronon_core::catalog::access::Action::{self, Consume, Manage, Publish, Read};
-use chronon_core::catalog::{ENDPOINT_GROUP_PREFIX, TOPIC_SCHEME};
-use chronon_core::events::EventStatus;
+use chronon_db::catalog::access::Action::{self, Consume, Manage, Publish, Read};
+use chronon_db::catalog::{ENDPOINT_GROUP_PREFIX, TOPIC_SCHEME};
+use chronon_db::events::EventStatus;
 
 use crate::api::{
     AddToTransaction, Authorize, CommitOffsets, DescribePartitions, Hosts, JoinKafkaGroup, KeySource,

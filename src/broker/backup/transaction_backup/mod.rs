@@ -11,8 +11,8 @@ mod restored_acks;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronon_core::coordinator::{CoordinatorAnswer, CoordinatorQuery, PreparedTransaction, TransactionKey};
-use chronon_core::events::{Due, EventData, Expires, StagedRow};
+use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, PreparedTransaction, TransactionKey};
+use chronon_db::events::{Due, EventData, Expires, StagedRow};
 use chronon_core::types::GroupId;
 
 use super::cut::{Cut, Topics};

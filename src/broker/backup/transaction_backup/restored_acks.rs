@@ -1,7 +1,7 @@
 //! Gives a restored transaction the deliveries that it acknowledges.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{MemberId, command};
+use chronon_db::events::{MemberId, command};
 use chronon_core::types::Hash;
 
 use crate::api::{Acknowledgement, Membership, Refused, RestoreProgress, StagedWork, Transact};

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinQuery;
-use chronon_core::events::query;
+use chronon_db::builtin::BuiltinQuery;
+use chronon_db::events::query;
 use chronon_core::types::Timestamp;
 
 use super::{Event, Subscription, Subscriptions};

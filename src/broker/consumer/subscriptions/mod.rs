@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Delivery, Disposition, EventsView, GrantId, MemberId, Settled};
+use chronon_db::events::{Delivery, Disposition, EventsView, GrantId, MemberId, Settled};
 use chronon_core::types::{Op, Timestamp};
 
 use self::recount::Recount;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::{EventsView, GrantId};
+use chronon_db::events::{EventsView, GrantId};
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
 

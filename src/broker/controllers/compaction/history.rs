@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use chronon_core::collections::PersistentMap;
 use chronon_core::engine::{At, LogLookup, LookupResult, Overlong};
-use chronon_core::events::{HistoryCommand, HistoryObject, HistoryView, query};
+use chronon_db::events::{HistoryCommand, HistoryObject, HistoryView, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Archiving, Blob, GroupId, Op};
 

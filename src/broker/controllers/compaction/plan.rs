@@ -14,7 +14,7 @@
 use std::time::Duration;
 
 use chronon_core::engine::Overlong;
-use chronon_core::events::Payloads;
+use chronon_db::events::Payloads;
 use chronon_core::types::{Archiving, Op};
 
 use crate::report::CompactionReason as Reason;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{Held, HeldPlace, query};
+use chronon_db::events::{Held, HeldPlace, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 

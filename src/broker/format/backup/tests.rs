@@ -3,8 +3,8 @@
 use std::io::Read;
 
 use chronon_core::codec::fields::put;
-use chronon_core::coordinator::CommittedOffset;
-use chronon_core::events::{
+use chronon_db::coordinator::CommittedOffset;
+use chronon_db::events::{
     DeadLetter, Due, Ending, EventData, EventName, EventOrigin, EventStatus, Expires, Mode, NameHash,
     PastEnd, PastName, Start, WrittenNotice,
 };

@@ -12,7 +12,7 @@
 
 use chronon_core::codec::fields::Fields;
 use chronon_core::codec::{self, CodecError};
-use chronon_core::events::{Due, EventStatus, Expires, Mode, OptionalFields, PastName, Start};
+use chronon_db::events::{Due, EventStatus, Expires, Mode, OptionalFields, PastName, Start};
 use chronon_core::types::{Blob, Nanos, Protocol, Timestamp};
 
 use crate::config::KeyHash;

@@ -1,6 +1,6 @@
 //! Accepted and refused forms, and the meaning of stored ones.
 
-use chronon_core::events::Rule;
+use chronon_db::events::Rule;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 

@@ -4,7 +4,7 @@ mod clock_changes;
 mod dialects;
 mod reference;
 
-use chronon_core::events::{Due, EventData, EventName, Rule};
+use chronon_db::events::{Due, EventData, EventName, Rule};
 use jiff::Timestamp;
 
 use jiff::tz::TimeZoneDatabase;

@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{Declaration, Due, EarlyDue, EventData, EventName, Rule, TopicConfig};
+use chronon_db::events::{Declaration, Due, EarlyDue, EventData, EventName, Rule, TopicConfig};
 
 use super::stored::{await_planner, describe, settled};
 use crate::access::Viewer;

@@ -1,7 +1,7 @@
 //! Completes a partial change of a schedule with the stored values.
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::{Expires, Rule};
+use chronon_db::events::{Expires, Rule};
 
 use crate::api::{CatchUp, Refused, ScheduleOptions, SetSchedule, UpdateSchedule};
 use crate::recurrence;

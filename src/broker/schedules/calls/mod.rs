@@ -6,7 +6,7 @@ mod stored;
 
 use std::sync::Arc;
 
-use chronon_core::events::{
+use chronon_db::events::{
     Due, EventData, EventsCommand, META_BYTES_MAX, NAME_BYTES_MAX, Published, Refusal, Rule,
 };
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::builtin::BuiltinQuery;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::{EventName, ScheduleRole, query};
+use chronon_db::events::{EventName, ScheduleRole, query};
 
 use crate::api::{Partition, Refused, Schedule};
 use crate::operations::ids::is_scheduled;

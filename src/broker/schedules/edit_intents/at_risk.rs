@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::{Due, EventData, Published, Rule};
+use chronon_db::events::{Due, EventData, Published, Rule};
 
 use crate::api::{CatchUp, Refused, error_text};
 use crate::recurrence::{self, Series, Terms, label, occurrence};

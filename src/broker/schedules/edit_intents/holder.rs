@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use chronon_core::catalog::CatalogCommand;
+use chronon_db::catalog::CatalogCommand;
 use chronon_core::codec;
-use chronon_core::events::{Due, EventData, EventName, EventView, Published, query};
+use chronon_db::events::{Due, EventData, EventName, EventView, Published, query};
 use chronon_core::types::Hash;
 
 use super::{EditIntent, FINISH_EDIT};

@@ -10,7 +10,7 @@ mod holder;
 use std::sync::Arc;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::events::RecurringView;
+use chronon_db::events::RecurringView;
 use chronon_core::types::Op;
 
 use super::definition::Definition;

@@ -60,7 +60,7 @@ fn last_missed(series: &Series<'_>, mut from_ms: i64, mut to_ms: i64) -> Result<
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::events::Rule;
+    use chronon_db::events::Rule;
     use jiff::tz::TimeZone;
 
     use super::{Attendance, CatchUp, Series, plan};

@@ -2,7 +2,7 @@
 //!
 //! All times are milliseconds since the Unix epoch.
 
-use chronon_core::events::{Due, Encoding, EventData, Published, RecurringView, Room, command};
+use chronon_db::events::{Due, Encoding, EventData, Published, RecurringView, Room, command};
 use chronon_core::types::Blob;
 
 use super::attendance::Attendance;

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use chronon_core::events::{Declaration, EventState};
+use chronon_db::events::{Declaration, EventState};
 
 use crate::api::{Partition, Refused};
 use crate::format::Packer;

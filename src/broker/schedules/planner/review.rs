@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::{Declaration, EventState, EventView, RecurringView, Rule, command, query};
-use chronon_core::model::PartitionName;
+use chronon_db::events::{Declaration, EventState, EventView, RecurringView, Rule, command, query};
+use chronon_db::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
 

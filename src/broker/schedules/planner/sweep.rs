@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::{Encoding, PlanCursor, RecurringView, Room, ScheduleRole, command, query};
+use chronon_db::events::{Encoding, PlanCursor, RecurringView, Room, ScheduleRole, command, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
 

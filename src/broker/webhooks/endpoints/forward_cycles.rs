@@ -1,6 +1,6 @@
 //! Refuses an endpoint that would forward events back to their own topic, where they would multiply without end.
 
-use chronon_core::catalog::{Endpoint, TOPIC_SCHEME};
+use chronon_db::catalog::{Endpoint, TOPIC_SCHEME};
 use chronon_core::collections::sorted::SortedSet;
 
 use crate::api::{Field, Refused};

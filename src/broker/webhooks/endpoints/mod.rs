@@ -5,7 +5,7 @@ mod forward_cycles;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use chronon_core::catalog::{CatalogCommand, Endpoint, ORIGIN_SCHEME, TOPIC_SCHEME};
+use chronon_db::catalog::{CatalogCommand, Endpoint, ORIGIN_SCHEME, TOPIC_SCHEME};
 use chronon_text::shell_word;
 
 use super::endpoint_groups;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::events::Disposition;
+use chronon_db::events::Disposition;
 
 use super::delivery::{Attempt, Ticket, Unsent};
 use super::paths::PathId;

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::catalog::Endpoint;
-use chronon_core::events::{
+use chronon_db::catalog::Endpoint;
+use chronon_db::events::{
     Disposition, Due, EventData, Forwarded, GrantId, MESSAGE_ID_BYTES_MAX, MovedEvent, NameHash, Published,
     Refusal, Source, SplitKey, command,
 };
@@ -278,8 +278,8 @@ const QUEUED_MAX: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {
-    use chronon_core::events::Refusal;
-    use chronon_core::model::EndpointSecrets;
+    use chronon_db::events::Refusal;
+    use chronon_db::model::EndpointSecrets;
     use chronon_core::types::Nanos;
 
     use super::{Disposition, Endpoint, Published, Refused, disposition};

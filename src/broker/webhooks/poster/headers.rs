@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::events::EventData;
+use chronon_db::events::EventData;
 use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::value::RawValue;
 
@@ -155,7 +155,7 @@ const USUAL_BYTES_MAX: usize = 7 << 10;
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use chronon_core::events::{Due, EventData, EventName};
+    use chronon_db::events::{Due, EventData, EventName};
     use chronon_core::types::{Blob, Prng};
     use http::{HeaderMap, HeaderName, HeaderValue};
     use percent_encoding::percent_decode_str;

@@ -24,9 +24,9 @@ mod webhook;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::catalog::Endpoint;
+use chronon_db::catalog::Endpoint;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Disposition, GrantId, GroupOptions, MemberId, Stored};
+use chronon_db::events::{Disposition, GrantId, GroupOptions, MemberId, Stored};
 use chronon_core::types::Hash;
 use chronon_status::EndpointReport;
 

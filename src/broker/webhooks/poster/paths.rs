@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use chronon_core::events::EventData;
+use chronon_db::events::EventData;
 use chronon_core::types::Hash;
 
 use crate::api::WEBHOOK_URL_KEY;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronon_core::events::{Delivery, GrantId};
+use chronon_db::events::{Delivery, GrantId};
 
 use super::paths::PathId;
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_core::events::GrantId;
+use chronon_db::events::GrantId;
 use chronon_core::node::Freshness;
 
 use super::delivery::Unsent;

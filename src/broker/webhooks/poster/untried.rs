@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use chronon_core::events::query;
+use chronon_db::events::query;
 use chronon_core::node::Freshness;
 
 use super::breaker::FRESH_BACKOFF_MAX;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chronon_core::catalog::Endpoint;
-use chronon_core::events::{Delivery, Disposition, EventData};
+use chronon_db::catalog::Endpoint;
+use chronon_db::events::{Delivery, Disposition, EventData};
 use chronon_core::types::Timestamp;
 
 use super::breaker::Health;

@@ -11,7 +11,7 @@ use chronon_text::{Span, TimeZone, is_empty_date};
 use super::dates::{DateOrder, Dates};
 use super::schedules::Rule;
 use chronon_client::events::{Due, NewEvent};
-use chronon_core::events::JobOptions;
+use chronon_db::events::JobOptions;
 use chronon_frontend::shared::validate::{Draft, Field, InvalidEvent};
 use chronon_wire::proto::cronos_db as pb;
 

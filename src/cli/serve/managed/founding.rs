@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use chronon_broker::membership::{founding_access, founding_placement};
-use chronon_core::catalog::access::AccessAnswer;
+use chronon_db::catalog::access::AccessAnswer;
 use chronon_core::engine::Identity;
 use chronon_core::node::Freshness;
-use chronon_core::placement::{Change, PlacementError};
+use chronon_db::placement::{Change, PlacementError};
 use chronon_core::types::{ClusterId, GroupId, Hash, NodeId, Protocol};
 use chronon_frontend::assembly::Assembly;
 use chronon_server::allowed::Allowed;

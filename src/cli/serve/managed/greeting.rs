@@ -3,7 +3,7 @@
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use chronon_core::catalog::access::ADMIN;
+use chronon_db::catalog::access::ADMIN;
 use chronon_core::types::ClusterId;
 use chronon_text::format_span;
 use chronon_wire::tls::Identity;

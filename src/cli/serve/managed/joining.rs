@@ -10,7 +10,7 @@ use chronon_broker::membership::Applicant;
 use chronon_client::ClientError;
 use chronon_core::engine::Identity;
 use chronon_core::node::Freshness;
-use chronon_core::placement::{Change, Map, PlacementError, Usage};
+use chronon_db::placement::{Change, Map, PlacementError, Usage};
 use chronon_core::types::NodeId;
 use chronon_server::net::peer_resolver::Place;
 use chronon_server::net::roster;

@@ -8,7 +8,6 @@ use crate::types::{Entry, Hash, Op, View};
 /// A message of Raft's elections and replication. Reads and repair use the same messages as VSR.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
 pub enum RaftMessage {
     /// Leader to a follower: append these entries after the one at `prev_op`.
     AppendEntries {

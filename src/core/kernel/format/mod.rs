@@ -3,8 +3,7 @@
 use alloc::vec::Vec;
 
 use super::freeze::FreezeAnswer;
-use crate::codec;
-use crate::format::tags;
+use crate::codec::{self, tags};
 use crate::types::slices::{Excerpt, ItemRun};
 use crate::types::{Blob, Timestamp};
 

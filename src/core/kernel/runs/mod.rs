@@ -38,10 +38,11 @@ mod scan;
 mod search;
 mod table;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod tiered;
 mod tuning;
-pub(crate) mod varint;
+#[doc(hidden)]
+pub mod varint;
 
 pub(crate) use builder::{Builder, Space};
 pub(crate) use cache::BlockCache;
@@ -55,6 +56,8 @@ pub(crate) use search::Search;
 pub use search::admit_all;
 pub use table::ColdTable;
 pub use tiered::Tiered;
-pub(crate) use tiered::{bytes_in_runs, oldest_piece, pieces};
+#[doc(hidden)]
+pub use tiered::bytes_in_runs;
+pub(crate) use tiered::{oldest_piece, pieces};
 #[doc(hidden)]
 pub use tuning::Tuning;

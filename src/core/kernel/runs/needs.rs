@@ -8,7 +8,6 @@ use crate::kernel::side_effect::SideEffectId;
 
 /// An event of the entry that the node is about to apply.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub enum Upcoming<'a> {
     /// A client's command. It may be malformed, or turn out to be a retry.
     Command(&'a [u8]),

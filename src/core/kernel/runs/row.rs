@@ -100,7 +100,7 @@ impl RowBatch {
     }
 
     /// Like [`Self::push`], for a row that joins `weight` hot ones.
-    pub(crate) fn push_joined(&mut self, key: RowKey, tags: [Option<u64>; 2], value: &[u8], weight: usize) {
+    pub fn push_joined(&mut self, key: RowKey, tags: [Option<u64>; 2], value: &[u8], weight: usize) {
         self.skip(key);
         self.visited += weight - 1;
         if value.len() <= self.value_bytes_max {

@@ -57,7 +57,7 @@ pub(crate) fn oldest_piece(state: &dyn Tiered) -> Option<Op> {
 }
 
 /// Returns the size of all runs, with their dead rows.
-pub(crate) fn bytes_in_runs(state: &dyn Tiered) -> u64 {
+pub fn bytes_in_runs(state: &dyn Tiered) -> u64 {
     tables_with_runs(state).into_iter().flat_map(|table| &table.runs).map(Run::bytes).sum()
 }
 

@@ -4,7 +4,6 @@ use crate::types::{Nanos, u64_of, usize_of};
 
 /// Unstable: the sizes of a node's runs and caches.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub struct Tuning {
     /// A group that this node leads writes a run once it has more hot rows than this. `None` writes none.
     pub hot_rows_max: Option<u64>,
@@ -24,7 +23,7 @@ pub struct Tuning {
     /// A node with runs trims its journal once that has been nearly idle for this long.
     pub trim_after: Nanos,
     /// The largest row that fits into an entry after a full piece.
-    pub(crate) fitting_bytes: usize,
+    pub fitting_bytes: usize,
 }
 
 impl Default for Tuning {

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 #[inline]
-pub(crate) fn put(out: &mut Vec<u8>, mut value: u64) {
+pub fn put(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value.to_le_bytes()[0] | 0x80);
         value >>= 7;
@@ -13,7 +13,7 @@ pub(crate) fn put(out: &mut Vec<u8>, mut value: u64) {
 
 /// Returns `None` if the input ends early, or the integer has more than ten bytes.
 #[inline]
-pub(crate) fn take(rest: &mut &[u8]) -> Option<u64> {
+pub fn take(rest: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
     for shift in (0..u64::BITS).step_by(7) {
         let byte = *rest.split_off_first()?;

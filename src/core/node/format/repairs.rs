@@ -1,8 +1,7 @@
 //! The wire form of a [`RepairRequest`]. The requests protocol and recordings have only queries of groups, so it is a
 //! tagged query of the highest group id. An earlier build answers that it has no such group.
 
-use crate::codec;
-use crate::format::tags;
+use crate::codec::{self, tags};
 use crate::node::io::{About, Freshness, Query, QueryAnswer, RepairAnswer, RepairRequest};
 use crate::types::{GroupId, Op};
 

@@ -11,7 +11,6 @@ use crate::types::{GroupId, Mark, Marks, NodeId};
 /// The part of an archive that is kept only because the application refers to some of it.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
 pub struct PinnedArchive {
     /// Prefixes that would be dropped if nothing referred to them, shortest first.
     pub cuts: Vec<Overlong>,

@@ -4,11 +4,12 @@ use alloc::vec::Vec;
 
 use super::{Cluster, GROUP, command, formatted_disks, write};
 use crate::engine::{DiskDone, DiskOutcome, FileId};
+use crate::demos::register::Registers;
 use crate::node::transfer::chunk::ChunkGone;
 use crate::node::{NodeInput, PeerMessage};
 use crate::types::{Archiving, NodeId, u64_of};
 
-fn chunk_files(cluster: &Cluster, node: usize) -> Vec<FileId> {
+fn chunk_files(cluster: &Cluster<Registers>, node: usize) -> Vec<FileId> {
     cluster.disks[node].0.keys().copied().filter(|file| matches!(file, FileId::Archive { .. })).collect()
 }
 
@@ -17,7 +18,7 @@ fn no_chunk_is_skipped_if_one_of_several_writes_finds_no_space() {
     for failing_write in [0, 1] {
         let archive = Some(Archiving { chunk_bytes: 16 << 10, chunks_max: 1000 });
         let mut cluster =
-            Cluster::on_disks(formatted_disks(&[1, 2, 3].map(NodeId::new), "register", &[], archive));
+            Cluster::on_disks(Registers, formatted_disks(&[1, 2, 3].map(NodeId::new), "register", &[], archive));
         cluster.run(300);
         let primary = cluster.primary().unwrap();
         let absent = (primary + 1) % 3;

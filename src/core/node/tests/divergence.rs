@@ -3,14 +3,15 @@
 use alloc::vec::Vec;
 
 use super::{Cluster, GROUP, command, read, write};
+use crate::demos::register::Registers;
 use crate::node::{HaltReason, Node};
 use crate::types::{Op, SessionId};
 
 /// Returns three voters that committed the value "a". The listed nodes then have it silently
 /// replaced.
-fn diverged_cluster(nodes: &[(usize, &str)]) -> (Cluster, SessionId) {
+fn diverged_cluster(nodes: &[(usize, &str)]) -> (Cluster<Registers>, SessionId) {
     let holding = |value| {
-        let mut cluster = Cluster::of("register", 3);
+        let mut cluster = Cluster::new(3);
         cluster.run(1000);
         let session = cluster.register(7);
         cluster.ask(command(7, session, 1, &write(value)));
@@ -30,7 +31,7 @@ fn diverged_cluster(nodes: &[(usize, &str)]) -> (Cluster, SessionId) {
     (cluster, session)
 }
 
-fn differing(cluster: &Cluster) -> Vec<Option<Op>> {
+fn differing(cluster: &Cluster<Registers>) -> Vec<Option<Op>> {
     cluster
         .nodes
         .iter()

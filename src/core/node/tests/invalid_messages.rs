@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 
 use super::notation::messages;
-use crate::builtin::Builtin;
+use crate::demos::register::Registers;
 use crate::consensus::{GroupMessage, VsrMessage};
 use crate::engine::perfect_disk::PerfectDisk;
 use crate::engine::{ChunkPiece, DiskDone, DiskOp, EngineConfig, Identity, SnapshotChunk, Witnessed, format};
@@ -25,7 +25,7 @@ const GROUP: GroupId = GroupId::new(0);
 
 /// One of three voters, running alone on a fault-free disk.
 struct Alone {
-    node: Node<Builtin>,
+    node: Node<Registers>,
     ms: u64,
     disk: PerfectDisk,
     done: VecDeque<DiskDone>,
@@ -59,7 +59,7 @@ impl Alone {
         };
         let (disk, done) = (PerfectDisk::default(), VecDeque::new());
         let mut alone =
-            Self { node: Node::new(config, Builtin, [9; 32]), ms: 0, disk, done, boot: BootId::default() };
+            Self { node: Node::new(config, Registers, [9; 32]), ms: 0, disk, done, boot: BootId::default() };
         for op in
             format(&Identity { cluster: CLUSTER, node, groups: vec![init] }).expect("the identity is right")
         {
@@ -71,7 +71,7 @@ impl Alone {
             alone.settle();
         }
         alone.continue_handshake(NodeId::new(me % 3 + 1));
-        let takes_part = |lifecycle: &Lifecycle<Builtin>| matches!(lifecycle, Lifecycle::Running(on) if !on.groups[0].awaits_handshake());
+        let takes_part = |lifecycle: &Lifecycle<Registers>| matches!(lifecycle, Lifecycle::Running(on) if !on.groups[0].awaits_handshake());
         assert!(takes_part(&alone.node.lifecycle), "the boot handshake completed");
         alone
     }

@@ -5,12 +5,12 @@ use alloc::vec::Vec;
 
 use super::{Cluster, GROUP};
 use crate::codec;
-use crate::demos::register::RegisterCommand;
+use crate::demos::register::{RegisterCommand, Registers};
 use crate::kernel::Command;
 use crate::node::{AdminOp, AdminRequest, Answer, NodeInput, Role, Route};
 use crate::types::{Blob, ClientId, Epoch, MembershipChange, NodeId, RequestNumber, SessionId};
 
-impl Cluster {
+impl Cluster<Registers> {
     /// Sends a membership change to the primary and returns the answer.
     fn order(&mut self, change: MembershipChange) -> Answer {
         let primary = self.primary().expect("there is a primary");
@@ -92,7 +92,7 @@ fn is_done(answer: &Answer) -> bool {
 
 #[test]
 fn nodes_join_as_learners_and_replace_departing_voters() {
-    let mut cluster = Cluster::with_joining("register", 1, 2);
+    let mut cluster = Cluster::with_joining(Registers, "register", 1, 2);
     cluster.run(1_000);
     let session = cluster.register(9);
     (1..=20).for_each(|number| cluster.put(session, number));
@@ -135,7 +135,7 @@ fn nodes_join_as_learners_and_replace_departing_voters() {
 
 #[test]
 fn a_node_removed_while_down_learns_of_it_and_starts_no_view_change() {
-    let mut cluster = Cluster::with_joining("register", 3, 0);
+    let mut cluster = Cluster::with_joining(Registers, "register", 3, 0);
     cluster.run(1_000);
     let session = cluster.register(9);
     cluster.put(session, 1);
@@ -154,7 +154,7 @@ fn a_node_removed_while_down_learns_of_it_and_starts_no_view_change() {
 
 #[test]
 fn invalid_membership_changes_are_declined() {
-    let mut cluster = Cluster::with_joining("register", 1, 1);
+    let mut cluster = Cluster::with_joining(Registers, "register", 1, 1);
     cluster.run(1_000);
     assert!(why_not(cluster.order(promote(2))).contains("node 2 is no learner"));
     assert!(why_not(cluster.order(remove(1))).contains("0 voters would be left"));
@@ -167,7 +167,7 @@ fn invalid_membership_changes_are_declined() {
 
 #[test]
 fn a_change_that_would_leave_no_majority_alive_is_not_made() {
-    let mut cluster = Cluster::with_joining("register", 3, 0);
+    let mut cluster = Cluster::with_joining(Registers, "register", 3, 0);
     cluster.run(1_000);
     let session = cluster.register(9);
     let primary = cluster.primary().expect("there is a primary");
@@ -189,7 +189,7 @@ fn a_change_that_would_leave_no_majority_alive_is_not_made() {
 
 #[test]
 fn the_survivor_of_two_continues_alone_and_the_other_returns_as_a_non_member() {
-    let mut cluster = Cluster::with_joining("register", 2, 1);
+    let mut cluster = Cluster::with_joining(Registers, "register", 2, 1);
     cluster.run(1_000);
     let session = cluster.register(9);
     (1..=5).for_each(|number| cluster.put(session, number));
@@ -219,7 +219,7 @@ fn the_survivor_of_two_continues_alone_and_the_other_returns_as_a_non_member() {
 
 #[test]
 fn none_of_three_voters_continues_alone() {
-    let mut cluster = Cluster::with_joining("register", 3, 0);
+    let mut cluster = Cluster::with_joining(Registers, "register", 3, 0);
     cluster.run(1_000);
     let why = why_not(cluster.order_of(1, outlive(1)));
     assert!(why.contains("only the other one of two voters"), "{why}");
@@ -228,8 +228,8 @@ fn none_of_three_voters_continues_alone() {
 
 /// Returns a group that was bootstrapped on one node and has a snapshot there, and a client
 /// session.
-fn bootstrapped_alone() -> (Cluster, SessionId) {
-    let mut cluster = Cluster::with_joining("register", 1, 1);
+fn bootstrapped_alone() -> (Cluster<Registers>, SessionId) {
+    let mut cluster = Cluster::with_joining(Registers, "register", 1, 1);
     cluster.run(1_000);
     let session = cluster.register(9);
     (1..=400).for_each(|number| cluster.put(session, number));

@@ -3,9 +3,7 @@
 
 mod chunk_fetch;
 mod divergence;
-mod freezes;
 mod invalid_messages;
-mod long_poll;
 mod membership;
 mod notation;
 mod queries;
@@ -19,234 +17,24 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::builtin::Builtin;
+use crate::testing::{CLUSTER, Cluster, GROUP, config, formatted_disks};
 use crate::codec::{self, ByteWriter};
-use crate::consensus::{GroupMessage, VsrMessage};
-use crate::demos::register::{RegisterAnswer, RegisterCommand};
-use crate::engine::perfect_disk::PerfectDisk;
-use crate::engine::{DiskOp, EngineConfig, FileId, Identity, LookupResult, format};
+use crate::demos::register::{RegisterAnswer, RegisterCommand, Registers};
+use crate::engine::FileId;
 use crate::kernel::{
-    ApplyContext, Attempt, ChrApplication, Chunk, Command, Cursor, Event, Outcome, QueryContext, Schema,
+    ApplyContext, ChrApplication, Chunk, Command, Cursor, Event, Outcome, QueryContext, Schema,
 };
 use crate::node::{
-    Answer, HaltReason, Lifecycle, Limits, Node, NodeConfig, NodeEffect, NodeInput, PeerMessage, QueryAnswer,
-    Reply, Request, Role, Route, Timeouts, WorkAnswer,
+    Answer, Lifecycle, Node, NodeConfig, NodeEffect, NodeInput, Request, Route,
 };
 use crate::types::{
-    Archiving, Blob, ClientId, ClusterId, GroupId, GroupInit, Monotonic, NodeId, Now, RequestNumber,
+    Blob, ClientId, GroupInit, Monotonic, NodeId, Now, RequestNumber,
     SessionId, Timestamp, Wall, usize_of,
 };
 
-const CLUSTER: ClusterId = ClusterId::new(7);
-pub(super) const GROUP: GroupId = GroupId::new(0);
-
-pub(super) fn config(node: u64) -> NodeConfig {
-    NodeConfig {
-        cluster: CLUSTER,
-        node: NodeId::new(node),
-        engine: EngineConfig {
-            segment_bytes: 64 << 10,
-            flush_bytes_max: 16 << 10,
-            ..EngineConfig::default()
-        },
-        limits: Limits { batch_bytes_max: 8 << 10, command_bytes_max: 4 << 10, ..Limits::default() },
-        timeouts: Timeouts::default(),
-    }
-}
-
-/// Formats a disk for each voter and each joining node.
-fn formatted_disks(
-    voters: &[NodeId],
-    kind: &str,
-    joining: &[NodeId],
-    archive: Option<Archiving>,
-) -> Vec<PerfectDisk> {
-    let init = GroupInit {
-        cluster: CLUSTER,
-        group: GROUP,
-        kind: kind.to_string(),
-        voters: voters.to_vec(),
-        sessions_max: 2,
-        archive,
-    };
-    let formatted = |node: &NodeId| {
-        let identity = Identity { cluster: CLUSTER, node: *node, groups: vec![init.clone()] };
-        let mut disk = PerfectDisk::default();
-        for op in format(&identity).expect("the identity is right") {
-            disk.run(op);
-        }
-        disk
-    };
-    voters.iter().chain(joining).map(formatted).collect()
-}
-
-pub(super) struct Cluster {
-    now: Now,
-    pub(super) nodes: Vec<Option<Node<Builtin>>>,
-    disks: Vec<PerfectDisk>,
-    inputs: VecDeque<(usize, NodeInput)>,
-    pub(super) replies: Vec<Reply>,
-    found: Vec<LookupResult>,
-    pub(super) answers: Vec<(u64, QueryAnswer)>,
-    pub(super) attempts: Vec<(usize, Attempt)>,
-    pub(super) worked: Vec<(u64, WorkAnswer)>,
-    /// The nodes that halted. While this is `None`, a halt fails the test.
-    pub(super) halts: Option<Vec<(usize, HaltReason)>>,
-    /// A node that receives only read indexes, and the other messages that were sent to it.
-    pub(super) lagging: Option<(usize, Vec<NodeInput>)>,
-    /// A node whose chunk writes wait, and those writes.
-    held_chunks: Option<(usize, Vec<DiskOp>)>,
-    starts: u8,
-}
-
-impl Cluster {
-    pub(super) fn new(count: u64) -> Self {
-        Self::of("register", count)
-    }
-
-    /// Creates a cluster with one group of this kind.
-    pub(super) fn of(kind: &str, count: u64) -> Self {
-        Self::with_joining(kind, count, 0)
-    }
-
-    /// Like `of`, with `joining` more nodes that are not members yet.
-    pub(super) fn with_joining(kind: &str, count: u64, joining: u64) -> Self {
-        let nodes = |from: u64, to: u64| (from..=to).map(NodeId::new).collect::<Vec<_>>();
-        let (voters, joining) = (nodes(1, count), nodes(count + 1, count + joining));
-        Self::on_disks(formatted_disks(&voters, kind, &joining, None))
-    }
-
-    fn on_disks(disks: Vec<PerfectDisk>) -> Self {
-        let now = Now { monotonic: Monotonic::from_nanos(0), wall: Wall::from_nanos(1_000_000_000) };
-        let nodes = disks.iter().map(|_| None).collect();
-        let mut cluster = Self {
-            now,
-            nodes,
-            disks,
-            inputs: VecDeque::new(),
-            replies: Vec::new(),
-            found: Vec::new(),
-            answers: Vec::new(),
-            attempts: Vec::new(),
-            worked: Vec::new(),
-            halts: None,
-            lagging: None,
-            held_chunks: None,
-            starts: 0,
-        };
-        for index in 0..cluster.nodes.len() {
-            cluster.start(index);
-        }
-        cluster
-    }
-
-    pub(super) fn start(&mut self, index: usize) {
-        self.starts += 1;
-        let config = config(crate::types::u64_of(index) + 1);
-        self.nodes[index] = Some(Node::new(config, Builtin, [self.starts; 32]));
-    }
-
-    pub(super) fn stop(&mut self, index: usize) {
-        self.nodes[index] = None;
-        self.inputs.retain(|(to, _)| *to != index);
-    }
-
-    pub(super) fn step(&mut self, index: usize, input: NodeInput) {
-        let Some(node) = &mut self.nodes[index] else { return };
-        let mut effects = Vec::new();
-        node.handle(self.now, input, &mut effects);
-        for effect in effects {
-            match effect {
-                NodeEffect::Send { to, message } => {
-                    let from = NodeId::new(crate::types::u64_of(index) + 1);
-                    let is_index = matches!(
-                        message,
-                        PeerMessage::Group { body: GroupMessage::Vsr(VsrMessage::ReadIndex { .. }), .. }
-                    );
-                    let to = usize_of(to.get()) - 1;
-                    let input = NodeInput::Message { from, message };
-                    match &mut self.lagging {
-                        Some((node, held)) if *node == to && !is_index => held.push(input),
-                        _ => self.inputs.push_back((to, input)),
-                    }
-                }
-                NodeEffect::Disk(op) => match &mut self.held_chunks {
-                    Some((node, held)) if *node == index && matches!(op, DiskOp::Put { .. }) => held.push(op),
-                    _ => self.inputs.push_back((index, NodeInput::Disk(self.disks[index].run(op)))),
-                },
-                NodeEffect::Reply { reply, .. } => self.replies.push(reply),
-                NodeEffect::AdminReply { group, answer, .. } => {
-                    self.replies.push(Reply::for_operator(group, answer))
-                }
-                NodeEffect::Found { found, .. } => self.found.push(found),
-                NodeEffect::Answer { number, answer, .. } => self.answers.push((number, answer)),
-                NodeEffect::Execute { attempt, .. } => self.attempts.push((index, attempt)),
-                NodeEffect::Worked { number, answer, .. } => self.worked.push((number, answer)),
-                NodeEffect::Meet { .. } => {}
-                NodeEffect::Halt(reason) => match &mut self.halts {
-                    Some(halts) => halts.push((index, reason)),
-                    None => panic!("node {} halted: {reason}", index + 1),
-                },
-            }
-        }
-    }
-
-    /// Runs for `ms` milliseconds.
-    pub(super) fn run(&mut self, ms: u64) {
-        for _ in 0..ms {
-            let ns = self.now.monotonic.as_nanos() + 1_000_000;
-            self.now =
-                Now { monotonic: Monotonic::from_nanos(ns), wall: Wall::from_nanos(1_000_000_000 + ns) };
-            for round in 0.. {
-                assert!(round < 10_000, "the nodes never become idle");
-                if let Some((to, input)) = self.inputs.pop_front() {
-                    self.step(to, input);
-                    continue;
-                }
-                let due = |node: &Option<Node<Builtin>>| {
-                    node.as_ref().and_then(Node::deadline).is_some_and(|at| at <= self.now.monotonic)
-                };
-                match self.nodes.iter().position(due) {
-                    Some(index) => self.step(index, NodeInput::Timeout),
-                    None => break,
-                }
-            }
-        }
-    }
-
-    /// Flips a bit in the snapshot of a stopped node.
-    pub(super) fn corrupt_snapshot(&mut self, index: usize) {
-        let files = self.disks[index].0.iter_mut();
-        // A freed snapshot is an empty file.
-        let is_one = |(file, bytes): &(&FileId, &mut Vec<u8>)| {
-            matches!(file, FileId::Snapshot(_)) && !bytes.is_empty()
-        };
-        let rotted = files.filter(is_one).map(|(_, bytes)| bytes[200] ^= 1).count();
-        assert!(rotted > 0, "one was saved");
-    }
-
-    pub(super) fn primary(&self) -> Option<usize> {
-        self.nodes.iter().position(|node| {
-            node.as_ref().and_then(|n| n.group_status(GROUP)).is_some_and(|s| s.role == Role::Primary)
-        })
-    }
-
-    /// Sends a command to the primary and returns the answer.
-    pub(super) fn ask(&mut self, command: Command) -> Answer {
-        let primary = self.primary().expect("there is a primary");
-        let request = Request { group: GROUP, command };
-        self.replies.clear();
-        self.step(primary, NodeInput::Client { route: Route(1), request });
-        self.run(50);
-        assert_eq!(self.replies.len(), 1, "one answer to one request");
-        self.replies[0].answer.clone()
-    }
-
-    pub(super) fn register(&mut self, client: u128) -> SessionId {
-        match self.ask(Command::register(ClientId::new(client))) {
-            Answer::Committed { outcome: Outcome::Registered { session }, .. } => session,
-            other => panic!("not registered: {other}"),
-        }
+impl Cluster<Registers> {
+    fn new(count: u64) -> Self {
+        Self::of(Registers, "register", count)
     }
 }
 
@@ -445,7 +233,7 @@ fn a_configuration_that_cannot_work_stops_the_node_by_name() {
         let mut config = config(1);
         change(&mut config);
         let mut effects = Vec::new();
-        Node::new(config, Builtin, [0; 32]).handle(Now::default(), NodeInput::Timeout, &mut effects);
+        Node::new(config, Registers, [0; 32]).handle(Now::default(), NodeInput::Timeout, &mut effects);
         effects[0].to_string()
     };
     assert!(
@@ -564,8 +352,8 @@ fn an_idle_groups_floor_rises_with_snapshots_and_after_a_full_restart() {
         cluster.ask(command(9, session, n, &write("a")));
     }
     cluster.run(1000);
-    let floors = |cluster: &Cluster| -> Vec<(u64, u64)> {
-        let group = |node: &Option<Node<Builtin>>| {
+    let floors = |cluster: &Cluster<Registers>| -> Vec<(u64, u64)> {
+        let group = |node: &Option<Node<Registers>>| {
             let group = node.as_ref().expect("it runs").group(GROUP).expect("it is there");
             (group.replica.floor().get(), group.replica.applied().get())
         };
@@ -645,10 +433,10 @@ fn sessions_longer_than_a_body_are_restored() {
         sessions_max: 1000,
         archive: None,
     };
-    let mut executor = crate::kernel::Executor::new(Builtin, init.clone());
+    let mut executor = crate::kernel::Executor::new(Registers, init.clone());
     let mut last = init.genesis();
     let mut executed = Vec::new();
-    let mut push = |executor: &mut crate::kernel::Executor<Builtin>, command: &Command| {
+    let mut push = |executor: &mut crate::kernel::Executor<Registers>, command: &Command| {
         let mut batch = crate::kernel::Batch::default();
         batch.push(command);
         let entry = crate::types::Entry::next(
@@ -676,6 +464,6 @@ fn sessions_longer_than_a_body_are_restored() {
     let mut writer = executor.snapshot(last);
     while writer.go_on(1, &mut snapshot) {}
     let snapshot = snapshot.as_slice();
-    let error = crate::kernel::Executor::restore(Builtin, init, snapshot).err().map(|e| e.to_string());
+    let error = crate::kernel::Executor::restore(Registers, init, snapshot).err().map(|e| e.to_string());
     assert_eq!(error, None);
 }

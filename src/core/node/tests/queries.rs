@@ -4,7 +4,6 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::{Cluster, GROUP, command, write};
-use crate::builtin::{BuiltinQuery, BuiltinView};
 use crate::codec::{self};
 use crate::demos::register::RegisterCommand;
 use crate::node::{About, Freshness, NodeInput, Query, QueryAnswer, Route};
@@ -12,7 +11,7 @@ use crate::types::{Blob, GroupId};
 
 /// Builds a query for the value of a register.
 fn query(number: u64, key: &[u8], freshness: Freshness) -> NodeInput {
-    let body = Blob::from(codec::encode(&BuiltinQuery::Value { key: Blob::from(key.to_vec()) }));
+    let body = Blob::from(codec::encode(&Blob::from(key.to_vec())));
     NodeInput::Query {
         route: Route(9),
         query: Query { number, group: GROUP, about: About::State, body, freshness },
@@ -22,8 +21,7 @@ fn query(number: u64, key: &[u8], freshness: Freshness) -> NodeInput {
 /// Returns the op that an answer reflects and the value that it contains.
 fn shown(answer: &QueryAnswer) -> Option<(u64, Option<Blob>)> {
     let QueryAnswer::State { op, body } = answer else { return None };
-    let BuiltinView::Value(value) = codec::decode(body.as_slice()).ok()? else { return None };
-    Some((op.get(), value))
+    Some((op.get(), codec::decode(body.as_slice()).ok()?))
 }
 
 #[test]

@@ -5,9 +5,8 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::{Cluster, GROUP};
-use crate::builtin::BuiltinState;
 use crate::codec;
-use crate::demos::post::{Letter, PostAnswer, PostCommand};
+use crate::demos::post::{Letter, Post, PostAnswer, PostCommand};
 use crate::engine::Witnessed;
 use crate::kernel::{
     Attempt, AttemptDone, AttemptResult, Command, DeadQuery, DeadView, Held, Outcome, Retry, SideEffectId,
@@ -19,7 +18,7 @@ use crate::node::{
 use crate::types::{Blob, BootId, ClientId, Incarnation, Nanos, NodeId, RequestNumber};
 
 /// Returns three nodes that have accepted a letter, the primary, and the primary's first attempt.
-fn posted() -> (Cluster, usize, Attempt) {
+fn posted() -> (Cluster<Post>, usize, Attempt) {
     let (mut cluster, primary, letter) = accepted("there");
     let (by, attempt) = cluster.attempts.pop().expect("it is tried at once");
     assert_eq!((by, cluster.attempts.len()), (primary, 0), "by the primary alone");
@@ -28,8 +27,8 @@ fn posted() -> (Cluster, usize, Attempt) {
 }
 
 /// Returns three nodes that have accepted a letter to `target`, the primary, and the letter's id.
-fn accepted(target: &str) -> (Cluster, usize, SideEffectId) {
-    let mut cluster = Cluster::of("post", 3);
+fn accepted(target: &str) -> (Cluster<Post>, usize, SideEffectId) {
+    let mut cluster = Cluster::of(Post, "post", 3);
     cluster.run(1000);
     let session = cluster.register(1);
     let (target, body) = (target.to_string(), Blob::from(b"hello".to_vec()));
@@ -44,7 +43,7 @@ fn accepted(target: &str) -> (Cluster, usize, SideEffectId) {
     (cluster, primary, letter)
 }
 
-fn end(cluster: &mut Cluster, index: usize, attempt: &Attempt, answer: &[u8]) {
+fn end(cluster: &mut Cluster<Post>, index: usize, attempt: &Attempt, answer: &[u8]) {
     let Attempt { place, number, token, .. } = *attempt;
     let result = AttemptResult::Done(Blob::from(answer.to_vec()));
     let done = AttemptDone { place, number, token, result };
@@ -52,7 +51,7 @@ fn end(cluster: &mut Cluster, index: usize, attempt: &Attempt, answer: &[u8]) {
     cluster.run(500);
 }
 
-fn refuse(cluster: &mut Cluster, index: usize, attempt: &Attempt) {
+fn refuse(cluster: &mut Cluster<Post>, index: usize, attempt: &Attempt) {
     let Attempt { place, number, token, .. } = *attempt;
     let done =
         AttemptDone { place, number, token, result: AttemptResult::Refused(Blob::from(b"no".to_vec())) };
@@ -61,17 +60,9 @@ fn refuse(cluster: &mut Cluster, index: usize, attempt: &Attempt) {
 }
 
 /// Returns the letter's state on each running node.
-fn letters(cluster: &Cluster, attempt: &Attempt) -> Vec<Letter> {
+fn letters(cluster: &Cluster<Post>, attempt: &Attempt) -> Vec<Letter> {
     let states = cluster.nodes.iter().flatten().filter_map(|node| node.state(GROUP));
-    let letter = |state: &BuiltinState| match state {
-        BuiltinState::Post(post) => post.letter(attempt.id).cloned(),
-        BuiltinState::Bank(_)
-        | BuiltinState::Catalog(_)
-        | BuiltinState::Events(_)
-        | BuiltinState::Register(_)
-        | BuiltinState::Unknown => None,
-    };
-    states.filter_map(letter).collect()
+    states.filter_map(|state| state.letter(attempt.id).cloned()).collect()
 }
 
 #[test]
@@ -86,7 +77,7 @@ fn the_primary_attempts_a_side_effect_and_all_nodes_learn_the_outcome() {
 }
 
 /// Sends an admin request to the primary `times` times at once, and returns the answers.
-fn order(cluster: &mut Cluster, deed: AdminOp, times: usize) -> Vec<Answer> {
+fn order(cluster: &mut Cluster<Post>, deed: AdminOp, times: usize) -> Vec<Answer> {
     let primary = cluster.primary().expect("there is a primary");
     cluster.replies.clear();
     for _ in 0..times {
@@ -98,7 +89,7 @@ fn order(cluster: &mut Cluster, deed: AdminOp, times: usize) -> Vec<Answer> {
 }
 
 /// Returns the dead-lettered side effects that each node lists.
-fn dead(cluster: &mut Cluster) -> Vec<Vec<SideEffectId>> {
+fn dead(cluster: &mut Cluster<Post>) -> Vec<Vec<SideEffectId>> {
     cluster.answers.clear();
     for (number, index) in (0..).zip(0..cluster.nodes.len()) {
         let body = Blob::from(codec::encode(&DeadQuery::List { after: None }));
@@ -197,7 +188,7 @@ fn a_primary_with_a_rolled_back_disk_abandons_its_side_effects() {
 }
 
 /// Sends a worker's request to a node and returns the answer.
-fn work(cluster: &mut Cluster, index: usize, wish: WorkerRequest) -> Option<WorkAnswer> {
+fn work(cluster: &mut Cluster<Post>, index: usize, wish: WorkerRequest) -> Option<WorkAnswer> {
     cluster.worked.clear();
     let work = Work { number: 5, group: GROUP, wish };
     cluster.step(index, NodeInput::Work { route: Route(3), work });
@@ -207,7 +198,7 @@ fn work(cluster: &mut Cluster, index: usize, wish: WorkerRequest) -> Option<Work
     cluster.worked.pop().map(|(_, answer)| answer)
 }
 
-fn claim(cluster: &mut Cluster, index: usize) -> Vec<Attempt> {
+fn claim(cluster: &mut Cluster<Post>, index: usize) -> Vec<Attempt> {
     let wish = WorkerRequest::Claim { queue: "press".to_string(), most: 9, lease: Nanos::from_secs(2) };
     match work(cluster, index, wish) {
         Some(WorkAnswer::Granted(attempts)) => attempts,
@@ -219,7 +210,7 @@ fn held(attempt: &Attempt) -> Held {
     Held { place: attempt.place, number: attempt.number, token: attempt.token }
 }
 
-fn finish(cluster: &mut Cluster, index: usize, attempt: &Attempt) -> Option<WorkAnswer> {
+fn finish(cluster: &mut Cluster<Post>, index: usize, attempt: &Attempt) -> Option<WorkAnswer> {
     let result = AttemptResult::Done(Blob::from(b"printed".to_vec()));
     work(cluster, index, WorkerRequest::End { held: held(attempt), result })
 }

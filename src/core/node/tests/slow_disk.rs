@@ -7,7 +7,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::config;
-use crate::builtin::Builtin;
+use crate::demos::register::Registers;
 use crate::engine::perfect_disk::PerfectDisk;
 use crate::engine::{DiskDone, DiskOp, DiskOutcome, Identity, format};
 use crate::kernel::{COMMAND_OVERHEAD_BYTES, Command};
@@ -20,7 +20,7 @@ const QUIET: GroupId = GroupId::new(2);
 const MANY: usize = 40;
 
 struct Lone {
-    node: Node<Builtin>,
+    node: Node<Registers>,
     disk: PerfectDisk,
     /// The pending disk operations.
     held: VecDeque<DiskOp>,
@@ -48,7 +48,7 @@ impl Lone {
             disk.run(op);
         }
         let mut lone = Self {
-            node: Node::new(config, Builtin, [1; 32]),
+            node: Node::new(config, Registers, [1; 32]),
             disk,
             held: VecDeque::new(),
             ms: 0,

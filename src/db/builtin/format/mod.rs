@@ -12,14 +12,14 @@ use super::BuiltinState;
 use super::model::{Query, View};
 use crate::catalog::access::{AccessPage, AccessQuery};
 use crate::catalog::{CatalogQuery, TopicEntry};
-use crate::codec;
+use chronon_core::codec;
 use crate::coordinator::{Coordinated, CoordinatorQuery};
 use crate::events::{EventsQuery, EventsView, First, Later};
 use crate::format::tags;
-use crate::kernel::FreezeRequest;
+use chronon_core::kernel::FreezeRequest;
 use crate::placement::{MapQuery, MapView};
-use crate::types::Blob;
-use crate::types::slices::ExcerptRequest;
+use chronon_core::types::Blob;
+use chronon_core::types::slices::ExcerptRequest;
 pub use queries::{BuiltinQuery, BuiltinView};
 
 impl<'a> Query<'a> {

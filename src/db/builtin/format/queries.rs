@@ -4,15 +4,15 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::catalog::{CatalogQuery, Topic};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::demos::post::Letter;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::demos::post::Letter;
 use crate::events::{EventsQuery, EventsView, First};
-use crate::kernel::SideEffectId;
-use crate::types::Blob;
+use chronon_core::kernel::SideEffectId;
+use chronon_core::types::Blob;
 
 /// A query to one of the built-in applications.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 #[expect(clippy::large_enum_variant, reason = "a query is encoded or answered at once, and never queued")]
 pub enum BuiltinQuery {
     /// Reads the balance of a bank account.
@@ -39,7 +39,7 @@ pub enum BuiltinQuery {
 
 /// The answer to a [`BuiltinQuery`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum BuiltinView {
     /// The account's balance, if it is open.
     Balance(Option<u64>),

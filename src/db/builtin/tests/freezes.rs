@@ -3,26 +3,26 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::{Cluster, GROUP};
-use crate::builtin::{BuiltinQuery, BuiltinView};
-use crate::codec;
+use chronon_core::testing::{Cluster, GROUP};
+use crate::builtin::{Builtin, BuiltinQuery, BuiltinView};
+use chronon_core::codec;
 use crate::events::{EventsCommand, EventsQuery, EventsView, TopicConfig};
-use crate::kernel::{Command, FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
-use crate::node::{About, Freshness, NodeInput, Query, QueryAnswer, Request, Route};
-use crate::types::{Blob, ClientId, Nanos, RequestNumber, SessionId};
+use chronon_core::kernel::{Command, FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
+use chronon_core::node::{About, Freshness, NodeInput, Query, QueryAnswer, Request, Route};
+use chronon_core::types::{Blob, ClientId, Nanos, RequestNumber, SessionId};
 
 const ID: FreezeId = FreezeId(1);
 const PAUSE: Nanos = Nanos::from_millis(200);
 
 struct Bench {
-    cluster: Cluster,
+    cluster: Cluster<Builtin>,
     primary: usize,
     session: SessionId,
 }
 
 impl Bench {
     fn new(nodes: u64) -> Self {
-        let mut cluster = Cluster::of("events", nodes);
+        let mut cluster = Cluster::of(Builtin, "events", nodes);
         cluster.run(1000);
         let session = cluster.register(7);
         let primary = cluster.primary().expect("there is a primary");

@@ -5,23 +5,23 @@ use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::{Cluster, GROUP};
-use crate::builtin::{BuiltinQuery, BuiltinView};
-use crate::codec;
+use chronon_core::testing::{Cluster, GROUP};
+use crate::builtin::{Builtin, BuiltinQuery, BuiltinView};
+use chronon_core::codec;
 use crate::events::{
     Deliveries, Due, EventName, EventsCommand, EventsQuery, EventsView, GrantId, GroupOptions, MemberId,
     Mode, NewEvent, Start, TopicConfig,
 };
-use crate::kernel::{Command, EventPlace, Halt};
+use chronon_core::kernel::{Command, EventPlace, Halt};
 use crate::model::PartitionName;
-use crate::node::{
-    About, Answer, Freshness, Lifecycle, Limits, NodeInput, Query, QueryAnswer, Route, Timeouts,
+use chronon_core::node::{
+    About, Answer, Freshness, Limits, NodeInput, Query, QueryAnswer, Route, Timeouts,
 };
-use crate::types::{Blob, ClientId, Nanos, NoMarks, Op, RequestNumber, SessionId, usize_of};
+use chronon_core::types::{Blob, ClientId, Nanos, Op, RequestNumber, SessionId, usize_of};
 
 /// A single node, with a client session and its request counter.
 struct Fixture {
-    cluster: Cluster,
+    cluster: Cluster<Builtin>,
     session: SessionId,
     requests: u64,
 }
@@ -29,7 +29,7 @@ struct Fixture {
 impl Fixture {
     /// Creates a topic and attaches one member of a consumer group.
     fn new() -> Self {
-        let mut cluster = Cluster::of("events", 1);
+        let mut cluster = Cluster::of(Builtin, "events", 1);
         cluster.run(100);
         let session = cluster.register(1);
         let mut fixture = Self { cluster, session, requests: 0 };
@@ -99,18 +99,7 @@ impl Fixture {
     fn halt_group(&mut self) {
         let place = EventPlace { op: Op::new(9), index: 0 };
         let halt = Halt { place, skippable: true, what: "it broke".to_string() };
-        let Some(Lifecycle::Running(running)) =
-            self.cluster.nodes[0].as_mut().map(|node| &mut node.lifecycle)
-        else {
-            panic!("the node runs");
-        };
-        let mut effects = Vec::new();
-        running.groups[0].enter_halt(halt, &mut effects, &mut NoMarks);
-        for effect in effects {
-            if let crate::node::NodeEffect::Answer { number, answer, .. } = effect {
-                self.cluster.answers.push((number, answer));
-            }
-        }
+        self.cluster.halt_group(0, halt);
     }
 }
 

@@ -5,18 +5,17 @@ use alloc::string::String;
 use super::error::{AccessError, IDENTITIES_MAX, TOKENS_MAX};
 use super::jwt::check_url;
 use super::{AccessState, Allotment, Identity, JwtIssuer, SavedAccess, Token, TokenId};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::kernel::Schema;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::kernel::Schema;
 use crate::model::Feature;
-use crate::types::{Blob, Hash, Nanos, TimeReset, Timestamp, u64_of};
+use chronon_core::types::{Blob, Hash, Nanos, TimeReset, Timestamp, u64_of};
 
 /// A command of the catalog's schema 2. Its log form is [`AccessCommand::body`].
 ///
 /// While schema 1 is active, every build refuses it with
 /// [`CatalogError::Malformed`](crate::catalog::CatalogError::Malformed).
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum AccessCommand {
     /// Turns checking on, and adds a token without expiry for the identity [`ADMIN`]. From schema 4 on, it
     /// deletes all other administrators and their tokens.
@@ -135,7 +134,7 @@ impl AccessState {
     /// # Errors
     /// The command is invalid, or exceeds a limit.
     pub fn execute(&mut self, command: AccessCommand, now: Timestamp) -> AccessAnswer {
-        self.execute_under(Schema::introducing(Feature::NEWEST), command, now)
+        self.execute_under(Feature::NEWEST.first_schema(), command, now)
     }
 
     /// Like [`Self::execute`], by the rules of `schema`.

@@ -2,12 +2,11 @@
 
 use alloc::string::String;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
 /// The reason why an [`AccessCommand`](super::AccessCommand) was refused. The state is unchanged.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum AccessError {
     /// A value is outside its limits.
     #[error("{0}")]

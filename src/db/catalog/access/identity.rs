@@ -5,13 +5,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::AccessError;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::NAME_BYTES_MAX;
-use crate::types::u64_of;
+use chronon_core::types::u64_of;
 
 /// A user or a program that calls the cluster. The default has no rights.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Identity {
     /// True for an administrator, who has every right and manages the cluster and its access state.
     pub is_admin: bool,
@@ -27,7 +27,7 @@ pub struct Identity {
 
 /// The permission for one action on some topics.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Right {
     /// The action.
     pub action: Action,
@@ -39,7 +39,7 @@ pub struct Right {
 
 /// A class of calls.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Action {
     /// Publish, replace, cancel and reschedule events.
     Publish,
@@ -57,12 +57,12 @@ pub enum Action {
 
 /// One name, or with a final `*`, all names that start with the text before it.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Pattern(pub String);
 
 /// The limits of an identity. Each node enforces them by itself, and 0 means no limit.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Quota {
     /// Calls a second.
     pub requests_per_s: u64,
@@ -76,8 +76,7 @@ pub struct Quota {
 
 /// The quotas of an identity that count in the whole cluster, over the topics that it may create.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Allotment {
     /// Partitions. With 0, the identity has the default share.
     pub partitions: u64,

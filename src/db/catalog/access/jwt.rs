@@ -5,13 +5,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::AccessError;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::kernel::Schema;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::kernel::Schema;
 use crate::model::Feature;
 
 /// An issuer of JWTs.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct JwtIssuer {
     /// The required `iss` claim.
     pub issuer: String,
@@ -23,7 +23,7 @@ pub struct JwtIssuer {
 
 /// A public key of an issuer.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct JwtKey {
     /// The key's `kid`, or empty.
     pub id: String,
@@ -33,7 +33,7 @@ pub struct JwtKey {
 
 /// A signature algorithm of RFC 7518 or RFC 8037, with a public key. Numbers are big-endian.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum JwtAlgorithm {
     /// RSASSA-PKCS1-v1_5 with SHA-256.
     Rs256 {

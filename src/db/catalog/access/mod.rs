@@ -21,11 +21,11 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Bound;
 
-use crate::codec;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::model::NUMBERS_SKIPPED;
-use crate::types::{Blob, Hash, Timestamp};
+use chronon_core::types::{Blob, Hash, Timestamp};
 pub use commands::{ADMIN, AccessAnswer, AccessCommand};
 pub use error::AccessError;
 pub use identity::{Action, Allotment, Identity, Pattern, Quota, Right};
@@ -48,7 +48,7 @@ pub struct AccessState {
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 struct Settings {
     /// The number of commands that have succeeded.
     revision: u64,
@@ -60,8 +60,7 @@ struct Settings {
 
 /// An API token, without its secret.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Token {
     /// The hash of the secret.
     pub hash: Hash,
@@ -77,12 +76,12 @@ pub struct Token {
 
 /// The public name of a token: the first 8 bytes of its hash.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct TokenId(pub u64);
 
 /// A query for one page of the access state. The default asks for the first.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct AccessQuery {
     known_revision: Option<u64>,
     after: Option<Key>,
@@ -90,8 +89,7 @@ pub struct AccessQuery {
 
 /// The answer to an [`AccessQuery`]. Pages of one revision add up to the state.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct AccessPage {
     /// The revision of the state that answered.
     pub revision: u64,
@@ -122,11 +120,11 @@ impl AccessPage {
 
 /// A row of a snapshot or a page.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(super) struct Row(Content);
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 enum Content {
     Settings(Settings),
     Identity(String, Identity),
@@ -138,7 +136,7 @@ enum Content {
 
 /// The position of a [`Row`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(super) enum Key {
     Settings,
     Identity(String),

@@ -5,13 +5,13 @@ use alloc::vec::Vec;
 
 use super::error::TOKENS_MAX;
 use super::{AccessState, Allotment, Identity, JwtIssuer, Token, TokenId};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::sorted::SortedMap;
-use crate::types::u64_of;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::u64_of;
 
 /// Unstable: a part of the access state. Backups and logs hold its encoding, so variants are only appended.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum SavedAccess {
     /// An identity. One with many tokens has several parts.
     Identity {

@@ -11,8 +11,8 @@ use super::{
 };
 use crate::catalog::{Catalog, CatalogError, CatalogState};
 use crate::events::TopicConfig;
-use crate::kernel::{ChrApplication, Cursor, Schema};
-use crate::types::{Hash, Nanos, Timestamp};
+use chronon_core::kernel::{ChrApplication, Cursor, Schema};
+use chronon_core::types::{Hash, Nanos, Timestamp};
 
 fn hash(number: usize) -> Hash {
     Hash::of(&number.to_le_bytes())

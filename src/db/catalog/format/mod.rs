@@ -11,10 +11,10 @@ use super::change::TopicChange;
 use super::endpoint::Endpoint;
 use super::layout::LayoutCommand;
 use super::model::Command;
-use crate::codec::{self, CodecError};
+use chronon_core::codec::{self, CodecError};
 use crate::coordinator::CoordinatorCommand;
 use crate::format::tags;
-use crate::kernel::Schema;
+use chronon_core::kernel::Schema;
 use crate::model::{EndpointSecrets, Feature};
 use crate::placement::PlacementCommand;
 

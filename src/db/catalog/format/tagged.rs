@@ -22,14 +22,14 @@ use core::slice;
 use crate::catalog::change::{Edit, TopicChange};
 use crate::catalog::layout::{LayoutCommand, TopicEntry};
 use crate::catalog::{CatalogCommand, Endpoint, Topic};
-use crate::codec::fields::{Fields, put};
-use crate::codec::wire::error::{DecodeError, EncodeError};
-use crate::codec::wire::{self, Decode, Decoder, Encode, Encoder};
-use crate::codec::{self, CodecError};
+use chronon_core::codec::fields::{Fields, put};
+use chronon_core::codec::wire::error::{DecodeError, EncodeError};
+use chronon_core::codec::wire::{self, Decode, Decoder, Encode, Encoder};
+use chronon_core::codec::{self, CodecError};
 use crate::events::TopicConfig;
 use crate::format::tags;
 use crate::model::Retention;
-use crate::types::Blob;
+use chronon_core::types::Blob;
 
 // The tags are even, because a build that skipped one of these fields would mishandle the topic.
 const LOG_RETENTION: u8 = 2;

@@ -4,12 +4,12 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use crate::catalog::{Catalog, CatalogCommand, CatalogState, ChangeAnswer, Endpoint, TopicChange};
-use crate::codec;
+use chronon_core::codec;
 use crate::events::TopicConfig;
 use crate::format::fields::LOG_KEPT_MAX;
-use crate::kernel::{ChrApplication, Cursor, Schema};
+use chronon_core::kernel::{ChrApplication, Cursor, Schema};
 use crate::model::{EndpointSecrets, Retention};
-use crate::types::{Nanos, Prng, Timestamp, u64_of, usize_of};
+use chronon_core::types::{Nanos, Prng, Timestamp, u64_of, usize_of};
 
 fn changes(headers: &[(&str, &str)]) -> [TopicChange; 2] {
     let config = TopicConfig { retention: Retention::Log, ..TopicConfig::default() };

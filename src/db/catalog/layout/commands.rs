@@ -6,16 +6,15 @@ use alloc::vec::Vec;
 
 use super::{Layout, Split};
 use crate::catalog::{CatalogError, CatalogState, PARTITIONS_MAX, Topic};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::{KeyHalf, SPLIT_DEPTH_MAX, TopicConfig};
 use crate::placement::PlacementError;
-use crate::types::{Protocol, u64_of};
+use chronon_core::types::{Protocol, u64_of};
 
 /// A command of the catalog's schema 2. Its log form is [`LayoutCommand::body`], and its answer is a
 /// `Result<(Topic, Layout), LayoutError>`. Each command is safe to repeat.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum LayoutCommand {
     /// Creates a topic, and a group for each of its partitions.
     CreateDedicated {
@@ -76,8 +75,7 @@ pub enum LayoutCommand {
 
 /// The reason that the catalog refused a [`LayoutCommand`]. The state is unchanged.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum LayoutError {
     /// The topic is unknown or invalid.
     #[error(transparent)]

@@ -16,17 +16,16 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::{KeyHalf, SplitKey};
-use crate::types::{GroupId, Protocol, usize_of};
+use chronon_core::types::{GroupId, Protocol, usize_of};
 pub use commands::{LayoutCommand, LayoutError};
 pub use query::{RestoreMark, TopicEntry};
 
 /// The layout of a topic. The default is that of a topic which was created without placement and
 /// never split.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Layout {
     /// The stored routes, by position. They include the children of `pending`.
     pub groups: BTreeMap<u32, GroupId>,
@@ -42,8 +41,7 @@ pub struct Layout {
 
 /// The split of one partition.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Split {
     /// The position of the partition that was split.
     pub parent: u32,

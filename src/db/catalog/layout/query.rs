@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::Layout;
 use crate::catalog::{CatalogState, Topic};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
 /// Unstable: all that the catalog holds about a topic. It is encoded with tagged fields, so it can grow.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -25,7 +25,7 @@ pub struct TopicEntry {
 
 /// Unstable: names an unfinished restore. Only a restore of the same backup may take its topics over.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct RestoreMark {
     /// The backup's random id.
     pub backup: u128,

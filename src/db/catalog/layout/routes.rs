@@ -6,7 +6,7 @@ use core::ops::Range;
 
 use super::Layout;
 use crate::catalog::CatalogState;
-use crate::types::GroupId;
+use chronon_core::types::GroupId;
 
 impl CatalogState {
     /// Returns the layout of the topic with this number.

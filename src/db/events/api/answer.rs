@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::error::Refusal;
 use crate::events::api::values::{GrantId, GroupOptions, Stored};
 // The structs of the replies have the same names as these two.
@@ -12,7 +12,7 @@ use crate::events::api::job_values::CancelledEvent;
 use crate::events::api::log_values::AppendError;
 use crate::events::api::portions::Moved;
 use crate::events::api::typed::replies;
-use crate::types::{Op, Timestamp};
+use chronon_core::types::{Op, Timestamp};
 
 replies! {
     /// The reply to a successful [`EventsCommand`](crate::events::EventsCommand).
@@ -174,7 +174,7 @@ replies! {
 
 /// The result of publishing one event. Sessions store it, so a new variant goes last.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Published {
     /// The event was accepted. From now on it is in exactly one state, which can be queried.
     Accepted {
@@ -196,7 +196,7 @@ pub enum Published {
 
 /// The result of one settlement.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Settled {
     /// The settlement was applied.
     Done,
@@ -209,7 +209,7 @@ pub enum Settled {
 
 /// Open deliveries of one member.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Deliveries {
     /// The deliveries, in grant order.
     pub deliveries: Vec<Delivery>,
@@ -219,7 +219,7 @@ pub struct Deliveries {
 
 /// An open delivery: an event that a member holds and has not settled.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Delivery {
     /// The grant. Later attempts have higher grant ids.
     pub grant: GrantId,

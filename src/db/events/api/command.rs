@@ -23,7 +23,7 @@ use crate::events::name::EventName;
 use crate::events::status::EventStatus;
 use crate::events::topic::TopicConfig;
 use crate::model::{Feature, PartitionName};
-use crate::types::{Blob, Nanos, Op};
+use chronon_core::types::{Blob, Nanos, Op};
 
 requests! {
     /// A command to a consensus group of kind `events`.

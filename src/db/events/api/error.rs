@@ -2,10 +2,10 @@
 
 use alloc::string::{String, ToString};
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::topic::NAME_BYTES_MAX;
 use crate::model::PartitionName;
-use crate::types::u64_of;
+use chronon_core::types::u64_of;
 
 /// The reason that a command was refused. The state is unchanged.
 ///
@@ -13,7 +13,7 @@ use crate::types::u64_of;
 /// texts inside its `String` fields must therefore never change. The `Display` text is not
 /// replicated.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum EventsError {
     /// The body is not a command of the events application.
     #[error("not a command of an event partition")]
@@ -111,7 +111,7 @@ pub fn check_name(what: &str, name: &str) -> Result<(), EventsError> {
 /// The encoded value is replicated, and forwarding writes the `Display` text to the log as a dead
 /// letter's reason. Neither may change.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Refusal {
     /// The message id is empty.
     #[error("message_id is required")]

@@ -7,14 +7,14 @@ use super::log_values::LogId;
 use super::trail::DeliveryAttempt;
 use super::values::Stored;
 use super::view::EventView;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::status::EventStatus;
 use crate::model::PartitionName;
-use crate::types::Timestamp;
+use chronon_core::types::Timestamp;
 
 /// The work that a transaction has staged in one consensus group.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct StagedPage {
     /// The topic id of each partition with work.
     pub topic_ids: Vec<u32>,
@@ -25,7 +25,7 @@ pub struct StagedPage {
 
 /// A staged event.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct StagedRow {
     /// Its partition.
     pub log: LogId,
@@ -43,8 +43,7 @@ pub struct StagedRow {
 
 /// The events that one partition knows under a name.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct NamedEvents {
     /// Scheduled events first, then the newest.
     pub events: Vec<FateReport>,
@@ -57,8 +56,7 @@ pub struct NamedEvents {
 
 /// The fate of one event.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct FateReport {
     /// Offset, times, attempts and failure reasons.
     pub view: EventView,
@@ -70,8 +68,7 @@ pub struct FateReport {
 
 /// The status of an event and of its deliveries.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Statuses {
     /// The event's status over all consumer groups.
     pub event: EventStatus,
@@ -81,8 +78,7 @@ pub struct Statuses {
 
 /// The timers and unfinished deliveries of a consensus group.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Activity {
     /// The time of the first timer of any kind.
     pub first_timer: Option<Timestamp>,
@@ -96,8 +92,7 @@ pub struct Activity {
 
 /// The unfinished deliveries of a consumer group in one partition.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct GroupActivity {
     /// The topic.
     pub topic: PartitionName,

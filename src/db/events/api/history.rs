@@ -2,12 +2,12 @@
 
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::types::{Hash, Op};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::{Hash, Op};
 
 /// An object that holds the commands of consecutive log entries, after an index of them.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct HistoryObject {
     /// The first op that it covers.
     pub first: Op,
@@ -21,7 +21,7 @@ pub struct HistoryObject {
 
 /// A change of the list of objects. It is malformed until schema 3 is active.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum HistoryCommand {
     /// Adds an object that has been stored and read back, if it leaves out no entry that an event refers to.
     Record(HistoryObject),
@@ -38,7 +38,7 @@ pub enum HistoryCommand {
 
 /// The objects that no event refers to, among some consecutive ones.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct UnusedObjects {
     /// In the order of the log.
     pub objects: Vec<HistoryObject>,
@@ -48,7 +48,7 @@ pub struct UnusedObjects {
 
 /// The progress of one consensus group.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct HistoryView {
     /// Each entry below this op that an event refers to is in an object.
     pub uploaded: Op,

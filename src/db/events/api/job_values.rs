@@ -4,15 +4,15 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::GroupLimits;
 use crate::events::api::log_values::LogId;
 use crate::events::api::values::Stored;
-use crate::types::{Blob, Nanos, Timestamp};
+use chronon_core::types::{Blob, Nanos, Timestamp};
 
 /// The place of an unfinished event in its partition.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum EventPlace {
     /// It is not due yet.
     Scheduled {
@@ -27,7 +27,7 @@ pub enum EventPlace {
 
 /// An event that a command has cancelled.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct CancelledEvent {
     /// Its offset.
     pub offset: u64,
@@ -37,7 +37,7 @@ pub struct CancelledEvent {
 
 /// The state in which an event was cancelled.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum CancelledStage {
     /// It was not due yet.
     Scheduled,
@@ -49,7 +49,7 @@ pub enum CancelledStage {
 
 /// The limits and the workers of a consumer group in one partition.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct GroupJobs {
     /// Its limits.
     pub limits: GroupLimits,
@@ -59,7 +59,7 @@ pub struct GroupJobs {
 
 /// The details that a partition still has of an event's attempts.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct EventOutcome {
     /// The last attempts that have a worker or a stack trace, oldest first.
     pub attempts: Vec<AttemptDetail>,
@@ -71,7 +71,7 @@ pub struct EventOutcome {
 
 /// The details of the [`DeliveryAttempt`](crate::events::DeliveryAttempt) of a consumer group that ended at `at`.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct AttemptDetail {
     /// The consumer group.
     pub group: String,
@@ -87,7 +87,7 @@ pub struct AttemptDetail {
 
 /// Notices of one partition. For [`EventsQuery::Notices`], those of one failure topic are adjacent.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct NoticePage {
     /// The partition.
     pub log: LogId,
@@ -99,7 +99,7 @@ pub struct NoticePage {
 
 /// A failure that waits to be published.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Notice {
     /// The failure topic.
     pub target: String,
@@ -117,7 +117,7 @@ pub struct Notice {
 
 /// The subject of a [`Notice`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum NoticeSubject {
     /// A delivery has become a dead letter.
     DeadLetter {
@@ -136,7 +136,7 @@ pub enum NoticeSubject {
 
 /// A notice in the form in which it is published.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct WrittenNotice {
     /// The failure topic.
     pub target: String,
@@ -160,7 +160,7 @@ impl Notice {
 
 /// A delivery that a transaction acknowledges.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct StagedAckRow {
     /// Its partition.
     pub log: LogId,

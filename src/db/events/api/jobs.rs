@@ -4,13 +4,12 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::tasks::Step;
-use crate::types::{Blob, Nanos};
+use chronon_core::types::{Blob, Nanos};
 
 /// The options of one event. Those that it lacks come from its consumer group.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-#[non_exhaustive]
 pub struct JobOptions {
     /// From 1, the most urgent, to [`PRIORITY_LOWEST`]. The default is the middle.
     pub priority: Option<u8>,
@@ -36,7 +35,6 @@ pub struct JobOptions {
 
 /// The limits of a consumer group. The default has none.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-#[non_exhaustive]
 pub struct GroupLimits {
     /// The open deliveries of the group, over all partitions.
     pub concurrency: Option<u32>,
@@ -62,7 +60,7 @@ pub struct GroupLimits {
 
 /// The limits of one flow or one task in a consumer group.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct NamedLimit {
     /// The flow or the task.
     pub name: String,
@@ -74,7 +72,7 @@ pub struct NamedLimit {
 
 /// A number of deliveries, spread evenly over a period.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Rate {
     /// The deliveries.
     pub count: u32,
@@ -84,7 +82,7 @@ pub struct Rate {
 
 /// The place of a partition among those that divide a consumer group's limits.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Share {
     /// The partition's position in its topic.
     pub position: u32,
@@ -94,7 +92,7 @@ pub struct Share {
 
 /// A consumer's account of an attempt, which goes with its settlement.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct AttemptReport {
     /// The index of the settlement in its command or call.
     pub index: u32,
@@ -264,7 +262,7 @@ const SPAN_MAX: Nanos = Nanos::from_secs(365 * 24 * 3600);
 
 /// The priority and the flow that a consumer group gives to the calls of a task that have none of their own.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct DeclaredTask {
     /// The task.
     pub name: String,

@@ -3,17 +3,17 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::error::Refusal;
 use crate::events::api::values::{Due, GrantId, MemberId, NewEvent, RestoredEvent};
 use crate::events::name::EventName;
 use crate::events::status::EventStatus;
 use crate::model::PartitionName;
-use crate::types::{Blob, Timestamp};
+use chronon_core::types::{Blob, Timestamp};
 
 /// The effect of compression on the retained records among 1,024 sequence numbers.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Saving {
     /// The first sequence number, divided by 1,024.
     pub page: u64,
@@ -25,8 +25,7 @@ pub struct Saving {
 
 /// A move of a partition's [`Hold`](crate::events::Hold).
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum HoldChange {
     /// The lowest offset of all Kafka groups. It has no effect if the hold follows a later revision.
     Set(Option<u64>),
@@ -36,7 +35,7 @@ pub enum HoldChange {
 
 /// A partition as its group knows it.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct LogId {
     /// The topic.
     pub topic: PartitionName,
@@ -46,7 +45,7 @@ pub struct LogId {
 
 /// A Kafka record batch, with the facts that a partition needs without decoding it.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct RecordBatch {
     /// The batch as it arrived, without its producer fields.
     pub bytes: Blob,
@@ -62,7 +61,7 @@ pub struct RecordBatch {
 
 /// The position of a batch among those of its producer.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ProducerSequence {
     /// The producer's id.
     pub id: i64,
@@ -74,7 +73,7 @@ pub struct ProducerSequence {
 
 /// The scheduling headers of a record.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct MarkedRecord {
     /// The record's index in its batch.
     pub index: u32,
@@ -86,7 +85,7 @@ pub struct MarkedRecord {
 
 /// A record that cancels or moves a scheduled event of its partition, and becomes no event itself.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct RecordChange {
     /// The record's index, counted across the batches of its command.
     pub item: u32,
@@ -98,8 +97,7 @@ pub struct RecordChange {
 
 /// The reason that a batch was refused.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode, thiserror::Error)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum AppendError {
     /// The batch neither follows its producer's last one nor repeats one of the last five.
     #[error("the batch does not follow the producer's last one")]
@@ -120,7 +118,7 @@ pub enum AppendError {
 
 /// The share of a transaction that concerns one partition.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct StagedPart {
     /// The partition.
     pub log: LogId,
@@ -132,7 +130,7 @@ pub struct StagedPart {
 
 /// The acknowledgement of an open delivery.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct StagedAck {
     /// The consumer group.
     pub group: String,
@@ -146,7 +144,7 @@ pub struct StagedAck {
 
 /// The period for which tombstones stay after key compaction has removed the values before them.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Grace {
     /// It covers the tombstones below this sequence number.
     pub below: u64,
@@ -156,7 +154,7 @@ pub struct Grace {
 
 /// A ready event from a backup.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct PlacedEvent {
     /// Its former sequence number.
     pub seq: u64,

@@ -2,14 +2,14 @@
 
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::log_values::{Grace, LogId};
 use crate::events::api::values::Stored;
-use crate::types::Timestamp;
+use chronon_core::types::Timestamp;
 
 /// A read of one partition.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct LogRead {
     /// The partition.
     pub log: LogId,
@@ -23,8 +23,7 @@ pub struct LogRead {
 
 /// The answer to a [`LogRead`]. The default is that of a partition which has never been used.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct LogPage {
     /// True if the topic has been deleted.
     pub is_deleted: bool,
@@ -48,8 +47,7 @@ pub struct LogPage {
 
 /// A [`LogPage`] with its last stable offset.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct StablePage {
     /// It has no events from `stable_end` on.
     pub page: LogPage,
@@ -73,8 +71,7 @@ impl core::ops::Deref for StablePage {
 
 /// Events that are consecutive in the ready sequence and in one command.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct LogRun {
     /// The sequence number of the first.
     pub seq: u64,
@@ -92,8 +89,7 @@ pub struct LogRun {
 
 /// The progress of a partition's key compaction.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Cleaning {
     /// Below this sequence number, each key has at most one event.
     pub below: u64,
@@ -103,8 +99,7 @@ pub struct Cleaning {
 
 /// The part of a partition that Kafka groups have yet to read. The limit on the count of settled events spares it.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Hold {
     /// Its first sequence number, if a Kafka group has an offset in the partition.
     pub from: Option<u64>,
@@ -114,8 +109,7 @@ pub struct Hold {
 
 /// An idempotent producer that a partition knows.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ProducerView {
     /// Its id.
     pub id: i64,

@@ -5,14 +5,14 @@ use alloc::vec::Vec;
 
 use super::values::{NewEvent, Rule};
 use super::view::RecurringView;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::name::{EventName, NameHash};
 use crate::model::PartitionName;
-use crate::types::Op;
+use chronon_core::types::Op;
 
 /// A new or changed schedule that continues where its predecessor's plan ends.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Declaration {
     /// The topic.
     pub topic: PartitionName,
@@ -37,7 +37,7 @@ pub struct Declaration {
 
 /// The state that a step of a move gives a schedule, whatever it had before.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Transfer {
     /// The end of its plan. With `None`, that follows the rules of any declaration.
     pub until_ms: Option<i64>,
@@ -47,7 +47,7 @@ pub struct Transfer {
 
 /// The part that a partition's record of a schedule has in a move. Only brokers interpret it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum ScheduleRole {
     /// It holds the place of a schedule that may arrive.
     Standby,
@@ -76,7 +76,7 @@ impl ScheduleRole {
 
 /// The condition of a command that its partition has a schedule at a revision.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ScheduleGuard {
     /// The result of [`NameHash::of_schedule`].
     pub name: NameHash,
@@ -86,7 +86,7 @@ pub struct ScheduleGuard {
 
 /// A position among the schedules of a consensus group. The default precedes them all.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct PlanCursor {
     pub(in crate::events) topic: u32,
     pub(in crate::events) schedule: u32,
@@ -94,7 +94,7 @@ pub struct PlanCursor {
 
 /// Some of the schedules that need a plan. Those of one partition are adjacent.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct UnplannedPage {
     /// Each schedule, with the room in its partition.
     pub rows: Vec<(RecurringView, Room)>,
@@ -104,7 +104,7 @@ pub struct UnplannedPage {
 
 /// The number of further events that a partition accepts.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Room {
     /// By its limit of events that are not due.
     pub pending: u64,
@@ -122,7 +122,7 @@ impl Room {
 
 /// The declared options of a schedule, and the period that they came to when they were declared.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ScheduleTerms {
     /// The options.
     pub options: ScheduleOptions,
@@ -134,7 +134,7 @@ pub struct ScheduleTerms {
 
 /// An occurrence that is due earlier than its jitter would make it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct EarlyDue {
     /// Its instant, in milliseconds since the Unix epoch.
     pub at_ms: i64,
@@ -144,7 +144,7 @@ pub struct EarlyDue {
 
 /// Limits on the instants of a rule, and on their timing. The default has none.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ScheduleOptions {
     /// The earliest instant, in milliseconds since the Unix epoch.
     pub start_ms: Option<i64>,
@@ -164,7 +164,7 @@ pub struct ScheduleOptions {
 
 /// The occurrences that fire after the cluster has missed some.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum CatchUp {
     /// Every one.
     #[default]
@@ -196,7 +196,7 @@ impl CatchUp {
 
 /// Some schedules of a partition, in the order of their names.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct SchedulePage {
     /// The schedules.
     pub rows: Vec<RecurringView>,

@@ -2,16 +2,16 @@
 
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::Rate;
-use crate::types::Nanos;
+use chronon_core::types::Nanos;
 
 /// The hash of the flow or the task that a limit applies to, or `None` for the whole group.
 pub type Scope = Option<u64>;
 
 /// The part of a scope's concurrency and rate that one partition holds. Brokers move it with [`PortionChange`].
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Portion {
     /// The deliveries that the partition may have open.
     pub slots: u32,
@@ -23,7 +23,7 @@ pub struct Portion {
 
 /// A step in a round of moves. A round lowers the portions first, and then hands out what that has freed.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct PortionChange {
     /// The round.
     pub round: u64,
@@ -35,7 +35,7 @@ pub struct PortionChange {
 
 /// The new portion of one scope.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Amount {
     /// The scope.
     pub scope: Scope,
@@ -49,7 +49,7 @@ pub struct Amount {
 
 /// The direction of a [`PortionChange`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Direction {
     /// It begins a round that is higher than the partition's, and thereby ends all earlier ones.
     Lower {
@@ -64,7 +64,7 @@ pub enum Direction {
 
 /// A partition's portion of the limits of one scope, and its use of that portion.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Holding {
     /// The concurrency of the scope, over all partitions.
     pub concurrency: Option<u32>,
@@ -84,7 +84,7 @@ pub struct Holding {
 
 /// The state of a consumer group's limits in one partition.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Holdings {
     /// The last round of moves. Only that round may raise a portion.
     pub round: u64,
@@ -100,7 +100,7 @@ pub struct Holdings {
 
 /// The result of a [`PortionChange`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Moved {
     /// The change has taken effect. Each amount has one result.
     Done(Vec<MovedPortion>),
@@ -112,7 +112,7 @@ pub enum Moved {
 
 /// The result of one [`Amount`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct MovedPortion {
     /// The portion before the change.
     pub before: Portion,

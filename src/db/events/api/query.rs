@@ -17,7 +17,7 @@ use super::view::{EventView, HeldPlace, KeptFrom};
 use crate::events::api::split::MovedEvent;
 use crate::events::name::EventName;
 use crate::model::PartitionName;
-use crate::types::{Op, Timestamp};
+use chronon_core::types::{Op, Timestamp};
 
 requests! {
     /// A query to a consensus group of kind `events`.

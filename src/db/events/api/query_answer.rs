@@ -21,7 +21,7 @@ use super::view::{
 };
 use crate::events::api::history::{HistoryObject, HistoryView, UnusedObjects};
 use crate::model::PartitionName;
-use crate::types::{Blob, Timestamp};
+use chronon_core::types::{Blob, Timestamp};
 
 replies! {
     /// The result of an [`EventsQuery`](crate::events::EventsQuery).

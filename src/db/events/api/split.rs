@@ -9,11 +9,11 @@
 
 use alloc::string::String;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::JobOptions;
 use crate::events::api::values::{GrantId, GroupOptions, NewEvent};
 use crate::events::name::NameHash;
-use crate::types::Hash;
+use chronon_core::types::Hash;
 
 /// The part of an event that decides whether a split moves it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -25,7 +25,7 @@ pub struct SplitKey {
 
 /// The half of a partition's keys that one split moves.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct KeyHalf {
     /// The bit of the key's hash that is set in this half. It is below [`SPLIT_DEPTH_MAX`].
     pub bit: u8,
@@ -35,7 +35,7 @@ pub struct KeyHalf {
 
 /// A consumer group that a child takes over from its parent.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct InheritedGroup {
     /// Its name.
     pub name: String,
@@ -47,7 +47,7 @@ pub struct InheritedGroup {
 
 /// An event of a moved key, which the parent may have accepted before its fence.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct MovedEvent {
     /// Its name.
     pub name: NameHash,

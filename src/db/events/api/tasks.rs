@@ -3,13 +3,13 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::model::PartitionName;
-use crate::types::{Nanos, Timestamp};
+use chronon_core::types::{Nanos, Timestamp};
 
 /// The place of an event in a fan-out or a chain, which consists of the steps that have one ordering key.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Step {
     /// It waits for nothing.
     Part,
@@ -19,7 +19,7 @@ pub enum Step {
 
 /// The attempts at the calls of one task that have ended in a consumer group.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct TaskRuns {
     /// The acknowledged attempts.
     pub succeeded: u64,
@@ -33,7 +33,7 @@ pub struct TaskRuns {
 
 /// The work of one consumer group in one partition.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Workload {
     /// The partition's name.
     pub partition: PartitionName,

@@ -3,14 +3,13 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::values::Stored;
-use crate::types::Timestamp;
+use chronon_core::types::Timestamp;
 
 /// An attempt to deliver an event to a consumer group, once it has ended.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct DeliveryAttempt {
     /// Its number, from 1. A redrive or a seek starts the count again.
     pub number: u32,
@@ -26,8 +25,7 @@ pub struct DeliveryAttempt {
 
 /// The outcome of a [`DeliveryAttempt`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
-#[non_exhaustive]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum AttemptOutcome {
     /// The consumer acknowledged the event.
     Succeeded,
@@ -51,7 +49,7 @@ impl AttemptOutcome {
 /// The cancel, the redrives and the present workers of an event. A partition remembers only its latest cancels and
 /// redrives, and none from before schema 4.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct EventTrail {
     /// Its cancel.
     pub cancellation: Option<Cancellation>,
@@ -63,7 +61,7 @@ pub struct EventTrail {
 
 /// An event as it was when it was cancelled.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Cancellation {
     /// The event's offset.
     pub offset: u64,
@@ -79,7 +77,7 @@ pub struct Cancellation {
 
 /// The redrive of one dead letter.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Redrive {
     /// The event's offset.
     pub offset: u64,

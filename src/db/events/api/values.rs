@@ -5,18 +5,18 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::name::{EventName, NameHash};
-use crate::types::{Blob, Nanos, Op, Timestamp};
+use chronon_core::types::{Blob, Nanos, Op, Timestamp};
 
 /// A member of a consumer group. The consumer chooses the id, normally a new one for each run.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct MemberId(pub u128);
 
 /// The part of a partition's state that refers to a payload in the log.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Holder {
     /// A recurring schedule.
     Recurring {
@@ -41,7 +41,7 @@ pub enum Holder {
 
 /// An event that compaction re-appends to the log.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Carried {
     /// The state that refers to the event.
     pub holder: Holder,
@@ -53,7 +53,7 @@ pub struct Carried {
 
 /// The source of forwarded events.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Source {
     /// The partition's id, which no other partition of the cluster has or had.
     pub partition: u32,
@@ -63,7 +63,7 @@ pub struct Source {
 
 /// An event that a forwarder received from its source.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Forwarded {
     /// The delivery at the source. All deliveries of one event have the same `seq`.
     pub grant: GrantId,
@@ -73,7 +73,7 @@ pub struct Forwarded {
 
 /// The message id of a finished event that is no longer retained.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct PastName {
     /// The hash of the partition key and message id.
     pub name: NameHash,
@@ -85,7 +85,7 @@ pub struct PastName {
 
 /// The final state of an event that is no longer retained.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum PastEnd {
     /// All consumer groups settled it.
     Settled,
@@ -97,7 +97,7 @@ pub enum PastEnd {
 
 /// An event from a backup.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct RestoredEvent {
     /// The event as it was published.
     pub event: NewEvent,
@@ -108,7 +108,7 @@ pub struct RestoredEvent {
 
 /// A delivery that had finished when its event was backed up.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Ending {
     /// The consumer group.
     pub group: String,
@@ -118,7 +118,7 @@ pub struct Ending {
 
 /// A delivery that is no longer retried.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct DeadLetter {
     /// The number of attempts made.
     pub attempts: u32,
@@ -130,7 +130,7 @@ pub struct DeadLetter {
 
 /// An event as a publisher submits it.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct NewEvent {
     /// The partition key and message id.
     pub name: EventName,
@@ -150,7 +150,7 @@ pub struct NewEvent {
 
 /// An event's due time, in consensus time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Due {
     /// Milliseconds since the Unix epoch. A time in the past means now.
     At(i64),
@@ -160,7 +160,7 @@ pub enum Due {
 
 /// An event's expiry time, in consensus time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Expires {
     /// Milliseconds since the Unix epoch.
     At(i64),
@@ -170,7 +170,7 @@ pub enum Expires {
 
 /// The rule that gives the occurrence times of a recurring schedule.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Rule {
     /// A cron expression in the local time of a zone. The planner evaluates it, outside the core.
     Cron {
@@ -188,7 +188,7 @@ pub enum Rule {
 
 /// The options of a consumer group. `mode`, `start` and `filter` are fixed at creation.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct GroupOptions {
     /// The ordering guarantee.
     pub mode: Mode,
@@ -241,7 +241,7 @@ impl GroupOptions {
 
 /// A change to a consumer group's options. A field that is `None` keeps its value.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct GroupChange {
     /// As in [`GroupOptions`].
     pub ack_timeout: Option<Nanos>,
@@ -255,7 +255,7 @@ pub struct GroupChange {
 
 /// The ordering guarantee of a consumer group.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Mode {
     /// No ordering: a work queue.
     Shared,
@@ -269,7 +269,7 @@ pub enum Mode {
 
 /// The starting position of a consumer group.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Start {
     /// The oldest retained event.
     Earliest,
@@ -283,7 +283,7 @@ pub enum Start {
 
 /// A consumer's report on one delivery.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Settlement {
     /// The event's sequence number.
     pub seq: u64,
@@ -298,7 +298,7 @@ pub struct Settlement {
 
 /// The outcome of a delivery attempt.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum Disposition {
     /// The consumer processed the event.
     Ack,
@@ -335,7 +335,7 @@ impl Disposition {
 /// Identifies a grant, the assignment of a delivery to a member. Ordered by op, then by sequence
 /// number.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct GrantId {
     /// The op that made the grant.
     pub op: Op,
@@ -345,7 +345,7 @@ pub struct GrantId {
 
 /// The location of a published event in the log. The replicated state holds no payloads.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Stored {
     /// The log entry.
     pub op: Op,

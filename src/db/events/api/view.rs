@@ -3,17 +3,17 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::split::KeyHalf;
 use crate::events::api::values::{DeadLetter, GroupOptions, Holder, MemberId, Rule, Stored};
 use crate::events::name::EventName;
 use crate::events::topic::TopicConfig;
 use crate::model::PartitionName;
-use crate::types::{Op, Timestamp};
+use chronon_core::types::{Op, Timestamp};
 
 /// The start of a listing of retained events.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum KeptFrom {
     /// This sequence number.
     Seq(u64),
@@ -23,7 +23,7 @@ pub enum KeptFrom {
 
 /// The state of an event and of its deliveries.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct EventView {
     /// The event's offset.
     pub offset: u64,
@@ -40,7 +40,7 @@ pub struct EventView {
 
 /// The state of an event in one consumer group.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum DeliveryState {
     /// The group's starting position is after the event.
     Skipped,
@@ -77,7 +77,7 @@ pub enum DeliveryState {
 
 /// A partition, its counts and its consumer groups.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct PartitionView {
     /// The topic's configuration.
     pub config: TopicConfig,
@@ -106,7 +106,7 @@ pub struct PartitionView {
 
 /// A consumer group in one partition.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct GroupView {
     /// Its name.
     pub name: String,
@@ -134,7 +134,7 @@ pub struct GroupView {
 
 /// An event that is not due yet.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct ScheduledView {
     /// The event's offset.
     pub offset: u64,
@@ -146,7 +146,7 @@ pub struct ScheduledView {
 
 /// A recurring schedule.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct RecurringView {
     /// Its topic.
     pub topic: PartitionName,
@@ -169,7 +169,7 @@ pub struct RecurringView {
 
 /// A retained ready event.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct KeptView {
     /// The event's sequence number.
     pub seq: u64,
@@ -189,7 +189,7 @@ pub struct KeptView {
 
 /// A dead letter.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct DeadView {
     /// The event's sequence number.
     pub seq: u64,
@@ -203,7 +203,7 @@ pub struct DeadView {
 
 /// A reference from a partition's state to a payload in the log.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Held {
     /// The topic.
     pub topic: PartitionName,
@@ -225,7 +225,7 @@ pub type HeldPlace = (u32, Holder);
 
 /// The state of an event.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub enum EventState {
     /// It is not due yet.
     Scheduled,
@@ -248,7 +248,7 @@ pub enum EventState {
 
 /// Unstable: the parts of a consensus group's state that must agree with the catalog.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Inventory {
     /// A page of the partitions, by name. An empty page is the last.
     pub partitions: Vec<PartitionFacts>,
@@ -260,7 +260,7 @@ pub struct Inventory {
 
 /// Unstable: one partition of an [`Inventory`].
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct PartitionFacts {
     /// Its name in the group.
     pub name: PartitionName,
@@ -274,7 +274,7 @@ pub struct PartitionFacts {
 
 /// Unstable: some events, and the bytes of their payloads and meta.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub struct Payloads {
     /// Their number.
     pub events: u64,

@@ -4,10 +4,10 @@
 use core::ops::{Bound, RangeInclusive};
 
 use super::{Backlog, Ready};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::{IntervalSet, PersistentMap};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::{IntervalSet, PersistentMap};
 use crate::events::seqs::{PackedQueue, Page, Queued, SavedStretch};
-use crate::types::{TimeReset, Timestamp, usize_of};
+use chronon_core::types::{TimeReset, Timestamp, usize_of};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct ColdEvents {
@@ -26,7 +26,7 @@ pub(in crate::events) struct ColdEvents {
 
 /// Retention takes the oldest event of either stage, so each is a lane of its own.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum Stage {
     Unended,
     Ended,
@@ -34,7 +34,7 @@ pub(in crate::events) enum Stage {
 
 /// A snapshot row.
 #[derive(Clone, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum ColdPart {
     Events { stage: Stage, seqs: SavedStretch },
     Mark { page: u64, at: Timestamp },
@@ -44,7 +44,7 @@ pub(in crate::events) enum ColdPart {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum ColdPartKey {
     Events { stage: Stage, last: u64 },
     Mark(u64),

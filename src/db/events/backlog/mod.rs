@@ -10,12 +10,12 @@ mod ready_map;
 mod savings;
 mod stamps;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::IntervalSet;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::IntervalSet;
 use crate::events::api::values::Stored;
 use crate::events::bounds::Bounds;
 use crate::events::schedule::{Due, Record};
-use crate::types::{TimeReset, Timestamp};
+use chronon_core::types::{TimeReset, Timestamp};
 use cold::ColdEvents;
 pub(in crate::events) use cold::Stage;
 use ready_map::ReadyMap;
@@ -24,7 +24,7 @@ use stamps::Stamps;
 
 /// An event that is ready.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Ready {
     pub record: Record,
     /// The number of consumer groups that have settled it.

@@ -11,11 +11,11 @@ use core::ops::{Bound, Range};
 use core::{fmt, iter};
 
 use super::Ready;
-use crate::collections::PersistentMap;
+use chronon_core::collections::PersistentMap;
 use crate::events::api::values::Stored;
 use crate::events::name::NameTag;
 use crate::events::schedule::Record;
-use crate::types::{Timestamp, u64_of, usize_of};
+use chronon_core::types::{Timestamp, u64_of, usize_of};
 
 /// Ready events by sequence number. Cloning it takes constant time.
 #[derive(Clone, Default)]
@@ -301,7 +301,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::{NameTag, Ready, ReadyMap, Record, Stored, Timestamp};
-    use crate::types::Op;
+    use chronon_core::types::Op;
 
     /// Returns an event of the batch with this op, which begins at sequence number 0.
     fn ready(seq: u64, op: u64) -> Ready {

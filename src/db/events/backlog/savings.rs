@@ -4,9 +4,9 @@
 
 use core::ops::Bound;
 
-use crate::collections::PersistentMap;
+use chronon_core::collections::PersistentMap;
 use crate::events::api::log_values::{RecordBatch, Saving};
-use crate::types::{u64_of, usize_of};
+use chronon_core::types::{u64_of, usize_of};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Savings {

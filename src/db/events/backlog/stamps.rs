@@ -2,8 +2,8 @@
 
 use core::ops::{Bound, Range};
 
-use crate::collections::PersistentMap;
-use crate::types::Timestamp;
+use chronon_core::collections::PersistentMap;
+use chronon_core::types::Timestamp;
 
 /// The first sequence number of each stretch of such records and their timestamp, by its end.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

@@ -26,7 +26,7 @@ use crate::events::{
     ms,
 };
 use crate::model::Feature;
-use crate::types::{u64_of, usize_of};
+use chronon_core::types::{u64_of, usize_of};
 
 impl EventsState {
     /// `index` is the command's place in its entry.

@@ -16,7 +16,7 @@ use super::{
     TOPICS_MAX, TopicConfig, check_name, check_range,
 };
 use crate::model::{Feature, PartitionName};
-use crate::types::u64_of;
+use chronon_core::types::u64_of;
 
 impl EventsState {
     /// Executes a command body, and returns the encoded answer.

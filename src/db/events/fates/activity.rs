@@ -2,13 +2,13 @@
 
 use alloc::string::String;
 
-use crate::collections::sorted::SortedSet;
+use chronon_core::collections::sorted::SortedSet;
 use crate::events::EventsState;
 use crate::events::agenda::Alarm;
 use crate::events::api::fate_view::{Activity, GroupActivity};
 use crate::events::partition::Partition;
 use crate::model::PartitionName;
-use crate::types::u64_of;
+use chronon_core::types::u64_of;
 
 impl EventsState {
     pub(in crate::events) fn activity(&self, ignored: &[(PartitionName, String)]) -> Activity {

@@ -17,9 +17,9 @@ use crate::events::name::{EventName, NameHash};
 use crate::events::partition::{Partition, due_ms, expires_ms};
 use crate::events::schedule::{Slot, at_ms};
 use crate::events::{BATCH_MAX, EventsState};
-use crate::kernel::Schema;
+use chronon_core::kernel::Schema;
 use crate::model::{Feature, PartitionName};
-use crate::types::{Timestamp, usize_of};
+use chronon_core::types::{Timestamp, usize_of};
 
 impl EventsState {
     /// Switches to a later schema, and builds the state that its features need.

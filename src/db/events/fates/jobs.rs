@@ -18,7 +18,7 @@ use crate::events::partition::Partition;
 use crate::events::topic::MESSAGE_ID_BYTES_MAX;
 use crate::events::{BATCH_MAX, EventsState, check_name, check_range};
 use crate::model::PartitionName;
-use crate::types::{Blob, u64_of, usize_of};
+use chronon_core::types::{Blob, u64_of, usize_of};
 
 impl EventsState {
     /// Checks the reports of some settlements, and returns their events. The settlements may remove those.

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::EventStatus;
-use crate::collections::sorted::Order as _;
+use chronon_core::collections::sorted::Order as _;
 use crate::events::api::fate_view::{FateReport, NamedEvents, StagedPage, StagedRow, Statuses};
 use crate::events::api::log_view::{LogRead, StablePage};
 use crate::events::api::query_answer::EventsView;

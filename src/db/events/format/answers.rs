@@ -14,9 +14,9 @@ use alloc::vec::Vec;
 use super::commands::Family;
 use super::folded::Folded;
 use super::layouts::{layouts, unknown_variant};
-use crate::codec::wire::error::{DecodeError, EncodeError};
-use crate::codec::wire::{Decode, DecodeDerive, Decoder, Encode, EncodeDerive, Encoder, impl_borrow_decode};
-use crate::codec::{self, CodecError};
+use chronon_core::codec::wire::error::{DecodeError, EncodeError};
+use chronon_core::codec::wire::{Decode, DecodeDerive, Decoder, Encode, EncodeDerive, Encoder, impl_borrow_decode};
+use chronon_core::codec::{self, CodecError};
 use crate::events::api::answer::EventsAnswer;
 use crate::events::api::error::{EventsError, Refusal};
 use crate::events::api::log_values::AppendError;
@@ -34,7 +34,7 @@ struct Written<'a>(&'a EventsAnswer, AnswerForm);
 
 /// A partition's decision about one Kafka batch, in the tagged form.
 #[derive(EncodeDerive, DecodeDerive)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 enum AppendOutcome {
     Accepted(Option<u64>),
     OutOfTurn(AppendError),

@@ -12,8 +12,8 @@
 use alloc::vec::Vec;
 
 use super::layouts::{layouts, unknown_variant};
-use crate::codec::wire::error::{DecodeError, EncodeError};
-use crate::codec::wire::{Decode, Decoder, Encode, Encoder};
+use chronon_core::codec::wire::error::{DecodeError, EncodeError};
+use chronon_core::codec::wire::{Decode, Decoder, Encode, Encoder};
 use crate::events::api::command::{EventsCommand, SettleNotes, Succession};
 use crate::events::api::values::{PastName, RestoredEvent, Settlement};
 use crate::events::status::EventStatus;

@@ -9,9 +9,9 @@ use alloc::vec::Vec;
 use miniz_oxide::deflate::compress_to_vec;
 use miniz_oxide::inflate::decompress_to_vec_with_limit;
 
-use crate::codec::{self, CodecError};
+use chronon_core::codec::{self, CodecError};
 use crate::format::tags;
-use crate::types::{Blob, usize_of};
+use chronon_core::types::{Blob, usize_of};
 
 /// Unstable: a compressed body.
 #[derive(Clone, Copy, Debug)]

@@ -28,10 +28,10 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use crate::codec::fields::{Fields, put};
-use crate::codec::wire::error::{DecodeError, EncodeError};
-use crate::codec::wire::{self, Decode, Decoder, Encode, Encoder};
-use crate::codec::{self, CodecError};
+use chronon_core::codec::fields::{Fields, put};
+use chronon_core::codec::wire::error::{DecodeError, EncodeError};
+use chronon_core::codec::wire::{self, Decode, Decoder, Encode, Encoder};
+use chronon_core::codec::{self, CodecError};
 use crate::events::api::jobs::AttemptReport;
 use crate::events::api::log_values::RecordChange;
 use crate::events::api::planning::ScheduleGuard;
@@ -40,7 +40,7 @@ use crate::events::name::EventHashes;
 use crate::events::topic::TopicConfig;
 use crate::format::tags;
 use crate::model::{Form, PartitionName, Retention};
-use crate::types::Blob;
+use chronon_core::types::Blob;
 
 // The tags are even, because a build that skipped one of these fields would misread the command.
 const POSITIONS: u8 = 2;

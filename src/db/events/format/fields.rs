@@ -29,12 +29,12 @@ use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
-use crate::codec::fields::{Fields, put};
-use crate::codec::wire::error::{DecodeError, EncodeError};
-use crate::codec::wire::{self, Decode, Decoder, Encode, Encoder};
-use crate::codec::{self, CodecError};
+use chronon_core::codec::fields::{Fields, put};
+use chronon_core::codec::wire::error::{DecodeError, EncodeError};
+use chronon_core::codec::wire::{self, Decode, Decoder, Encode, Encoder};
+use chronon_core::codec::{self, CodecError};
 use crate::events::event::{FieldRow, FieldTable, OptionalFields};
-use crate::types::{Blob, u64_of, usize_of};
+use chronon_core::types::{Blob, u64_of, usize_of};
 
 // The tags are even, because a build that skipped one of these fields would mishandle the event.
 const WEBHOOK_HEADERS: u8 = 2;

@@ -4,8 +4,8 @@
 
 use alloc::vec::Vec;
 
-use crate::codec::wire::error::EncodeError;
-use crate::codec::wire::{Encode, Encoder};
+use chronon_core::codec::wire::error::EncodeError;
+use chronon_core::codec::wire::{Encode, Encoder};
 use crate::events::api::answer::Published;
 use crate::events::api::error::Refusal;
 

@@ -6,8 +6,8 @@
 use alloc::boxed::Box;
 use alloc::string::ToString;
 
-use crate::codec::wire::error::{DecodeError, EncodeError};
-use crate::codec::wire::{self, Decode, Decoder, Encode, Encoder};
+use chronon_core::codec::wire::error::{DecodeError, EncodeError};
+use chronon_core::codec::wire::{self, Decode, Decoder, Encode, Encoder};
 use crate::events::api::jobs::{GroupLimits, JobOptions};
 use crate::events::job_state::{Job, KeyedStep};
 

@@ -1,6 +1,6 @@
 //! Writes and reads enums by tables, so that the order of their variants does not define any bytes.
 
-use crate::codec::wire::error::DecodeError;
+use chronon_core::codec::wire::error::DecodeError;
 
 /// Defines two functions for some variants of an enum. Each row has a variant's index, and its fields in the order
 /// of their bytes. Fields after a `;` have no bytes there, and get their default.

@@ -8,13 +8,13 @@ use bytes::Bytes;
 
 use super::envelope::{Encoding, Envelope};
 use super::positional::{put_event, take_event};
-use crate::codec;
+use chronon_core::codec;
 use crate::events::event::{EventData, EventRef, FieldTable, OptionalFields};
 use crate::events::in_place::EventInPlace;
 use crate::events::name::{EventHashes, EventName};
 use crate::format::tags;
 use crate::model::PartitionName;
-use crate::types::Blob;
+use chronon_core::types::Blob;
 
 /// A list of events. Each method that takes an index panics if the list has no such event.
 #[derive(Clone, Debug, Default)]

@@ -8,7 +8,7 @@ use crate::events::in_place::JobField;
 use crate::events::in_place::{EventInPlace, FieldBytes, PublishInPlace};
 use crate::events::{Due, Expires};
 use crate::model::PartitionName;
-use crate::types::u64_of;
+use chronon_core::types::u64_of;
 
 /// Decodes a `Publish` command after its tag.
 pub(super) fn publish(mut rest: &[u8]) -> Option<PublishInPlace<'_>> {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::envelope::Envelope;
 use super::packed::{PackedEvent, owned};
 use super::positional::take_event;
-use crate::codec;
+use chronon_core::codec;
 use crate::events::api::values::NewEvent;
 use crate::events::event::{EventData, FieldTable};
 use crate::format::tags;
@@ -84,7 +84,7 @@ mod tests {
     use crate::events::format::PackedEvents;
     use crate::events::format::{Body, Content, Encoding};
     use crate::events::{Due, EventName, EventsCommand, Expires, NewEvent};
-    use crate::types::Blob;
+    use chronon_core::types::Blob;
 
     fn event(message_id: &str) -> NewEvent {
         NewEvent {

@@ -12,8 +12,8 @@
 use alloc::vec::Vec;
 
 use super::layouts::{layouts, unknown_variant};
-use crate::codec::wire::error::{DecodeError, EncodeError};
-use crate::codec::wire::{Decode, Decoder, Encode, Encoder, impl_borrow_decode};
+use chronon_core::codec::wire::error::{DecodeError, EncodeError};
+use chronon_core::codec::wire::{Decode, Decoder, Encode, Encoder, impl_borrow_decode};
 use crate::events::api::log_view::{LogPage, StablePage};
 use crate::events::api::query::EventsQuery;
 use crate::events::api::query_answer::EventsView;

@@ -9,16 +9,16 @@ use core::ops::Range;
 use super::commands::Positional;
 use super::slices::SLICER;
 use super::{Encoding, Envelope, ExcerptContent, positional};
-use crate::codec;
+use chronon_core::codec;
 use crate::events::event::{FieldTable, OptionalFields};
 
 use crate::events::{
     Carried, Due, Ending, EventName, EventStatus, EventsCommand, Expires, Holder, LogId, NewEvent,
     RecordBatch, RestoredEvent, StagedPart,
 };
-use crate::kernel::{Batch, Command};
-use crate::types::slices::{Excerpt, ItemPlace, ItemRun, SLICE_BYTES};
-use crate::types::{Blob, ClientId, Op, Prng, Timestamp, u64_of, usize_of};
+use chronon_core::kernel::{Batch, Command};
+use chronon_core::types::slices::{Excerpt, ItemPlace, ItemRun, SLICE_BYTES};
+use chronon_core::types::{Blob, ClientId, Op, Prng, Timestamp, u64_of, usize_of};
 
 fn below(prng: &mut Prng, bound: usize) -> usize {
     usize_of(prng.next_u64() % u64_of(bound))

@@ -9,14 +9,14 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::Group;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::NumberRun;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::NumberRun;
 use crate::events::api::trail::{AttemptOutcome, DeliveryAttempt};
-use crate::types::Timestamp;
+use chronon_core::types::Timestamp;
 
 /// The history of a delivery whose only attempt succeeded.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Success {
     number: u32,
     at: Timestamp,

@@ -10,7 +10,7 @@ use core::ops::Bound;
 use super::flows::Place;
 use super::sorting::Sorting;
 use super::{Group, GroupKey, Moment};
-use crate::collections::PersistentMap;
+use chronon_core::collections::PersistentMap;
 use crate::events::agenda::Agenda;
 use crate::events::api::jobs::DeclaredTask;
 use crate::events::job_state::{Job, JobState, task_hash};

@@ -12,12 +12,12 @@
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::events::api::jobs::PRIORITY_LOWEST;
 use crate::events::job_state::Lane;
 use crate::events::seqs::{PackedQueue, Queued, merged};
-use crate::types::Op;
+use chronon_core::types::Op;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct Flows {
@@ -40,14 +40,14 @@ pub(super) struct Flows {
 
 /// The hash of the flow or the task whose limit blocks a lane.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum Blocker {
     Flow(u64),
     Task(u64),
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Block {
     pub blocker: Blocker,
     pub since: Op,
@@ -57,7 +57,7 @@ pub(super) type Streaks = [u8; LEVELS];
 
 /// The place of an event that waits in a lane.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Place {
     pub lane: Lane,
     /// The sequence number by which it is ordered in its lane.

@@ -19,8 +19,8 @@ use super::limits::{Allowance, OutdatedPaces, Pace};
 use super::steps::Steps;
 use super::stopping::Stopping;
 use super::{Group, GroupKey, Moment, Open};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::events::agenda::Agenda;
 use crate::events::api::job_values::AttemptDetail;
 use crate::events::api::jobs::WORKER_BYTES_MAX;
@@ -28,7 +28,7 @@ use crate::events::api::tasks::TaskRuns;
 use crate::events::api::values::MemberId;
 use crate::events::job_state::{Job, Lane, Terms};
 use crate::model::ENDPOINT_GROUP_PREFIX;
-use crate::types::{Hash, Nanos, Timestamp, u64_of};
+use chronon_core::types::{Hash, Nanos, Timestamp, u64_of};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct Jobs {
@@ -72,7 +72,7 @@ pub(super) struct Jobs {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Running {
     pub job: Job,
     /// `None` if the delivery is older than its group's first limits.

@@ -11,15 +11,15 @@
 //!   below the watermark, so the acknowledgement that follows would lose the event.
 
 use super::{Ended, Group, GroupKey, Moment, Open};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::BATCH_MAX;
 use crate::events::agenda::Agenda;
 use crate::events::api::values::{Disposition, MemberId, Settlement};
-use crate::types::{Op, Timestamp};
+use chronon_core::types::{Op, Timestamp};
 
 /// An attempt that ended without a settlement from its member.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Overdue {
     member: MemberId,
     attempt: u32,

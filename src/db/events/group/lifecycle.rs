@@ -10,14 +10,14 @@
 
 use super::limits::tasks::NamedLimits;
 use super::{Group, GroupKey, Head};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::events::agenda::{Agenda, Alarm};
-use crate::types::Op;
+use chronon_core::types::Op;
 
 /// The reason that a group is retiring.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum Retirement {
     /// It was deleted. Its unsettled events wait for other groups.
     Deleted,

@@ -5,15 +5,15 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::{Group, GroupKey, Moment};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::error::EventsError;
 use crate::events::api::values::{GrantId, MemberId};
-use crate::types::{Nanos, Op, Timestamp, u64_of};
+use chronon_core::types::{Nanos, Op, Timestamp, u64_of};
 
 /// A member and its open deliveries.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Member {
     pub credits: u32,
     pub lease: Nanos,

@@ -57,14 +57,14 @@ pub(in crate::events) use settle::Ended;
 pub(in crate::events) use sorting::{Candidate, SORTED_MAX, Sorting};
 pub(in crate::events) use status::{delivery_state, delivery_status};
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::{IntervalSet, PersistentMap, RunMap};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::{IntervalSet, PersistentMap, RunMap};
 use crate::events::api::error::EventsError;
 use crate::events::api::trail::DeliveryAttempt;
 use crate::events::api::values::{DeadLetter, GrantId, GroupOptions, MemberId};
 use crate::events::gaps::Gaps;
 use crate::events::status::EventStatus;
-use crate::types::{Nanos, Op, Timestamp, u64_of};
+use chronon_core::types::{Nanos, Op, Timestamp, u64_of};
 
 /// The consensus time and op of the log entry that is being applied.
 #[derive(Clone, Copy, Debug)]
@@ -88,7 +88,7 @@ pub(in crate::events) struct GroupKey {
 
 /// A delivery that is open.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Open {
     pub member: MemberId,
     pub attempt: u32,
@@ -100,7 +100,7 @@ pub(in crate::events) struct Open {
 
 /// A failed delivery that waits for its next attempt.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Backoff {
     pub attempts: u32,
     pub until: Timestamp,
@@ -109,7 +109,7 @@ pub(in crate::events) struct Backoff {
 
 /// The reason that a group has finished with an event without settling it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum Unsettled {
     /// The event expired, or retention removed it.
     Expired,
@@ -119,7 +119,7 @@ pub(in crate::events) enum Unsettled {
 
 /// The snapshot row of a group, without its deliveries and members.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Head {
     pub name: String,
     pub options: GroupOptions,

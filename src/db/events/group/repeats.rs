@@ -8,8 +8,8 @@
 //! * While a new event can be granted, no two repeats are granted in a row.
 //! * A member that has missed a deadline gets no repeat while another with credits has not.
 
-use crate::collections::PersistentMap;
-use crate::types::Timestamp;
+use chronon_core::collections::PersistentMap;
+use chronon_core::types::Timestamp;
 
 /// The end of a repeat's backoff in nanoseconds, and its sequence number.
 pub(super) type RepeatKey = (u64, u64);

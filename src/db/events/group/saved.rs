@@ -10,18 +10,18 @@ use super::saved_jobs::{JobsKey, JobsRow};
 use super::{
     Backoff, DeadLetter, DeliveryAttempt, Group, GroupKey, Member, Open, Overdue, Success, Unsettled,
 };
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::{IntervalSet, PersistentMap, RunMap};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::{IntervalSet, PersistentMap, RunMap};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::values::MemberId;
 use crate::events::seqs::{SavedStretch, SetPart, parts_of};
 use crate::events::status::EventStatus;
-use crate::kernel::Schema;
-use crate::types::{TimeReset, Timestamp};
+use chronon_core::kernel::Schema;
+use chronon_core::types::{TimeReset, Timestamp};
 
 /// A snapshot row, including its key.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum GroupRow {
     Member(MemberId, Member),
     Open(u64, Open),
@@ -50,7 +50,7 @@ pub(in crate::events) enum GroupRow {
 
 /// The key of a row within its group. Rows are written in this order.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum GroupRowKey {
     Head,
     Member(MemberId),

@@ -14,19 +14,19 @@ use super::limits::{Allowance, OutdatedPaces, Pace};
 use super::steps::Reached;
 use super::stopping::Stopping;
 use super::{Group, GroupKey};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
 use crate::events::api::jobs::PRIORITY_LOWEST;
 use crate::events::api::tasks::TaskRuns;
 use crate::events::api::values::MemberId;
 use crate::events::job_state::{Lane, Rows, rows_after};
-use crate::types::TimeReset;
+use chronon_core::types::TimeReset;
 
 /// The key of a row: its section, and its key there. Rows are written in this order.
 pub(in crate::events) type JobsKey = (Section, u64);
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum Section {
     Head,
     Place,
@@ -44,7 +44,7 @@ pub(in crate::events) enum Section {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum JobsRow {
     Head(JobsHead),
     Place(u64, Place),
@@ -64,7 +64,7 @@ pub(in crate::events) enum JobsRow {
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct JobsHead {
     allowance: Option<Box<Allowance>>,
     pace: Option<Pace>,

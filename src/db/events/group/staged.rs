@@ -8,7 +8,7 @@ use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::log_values::StagedAck;
 use crate::events::api::trail::AttemptOutcome;
 use crate::events::api::values::{Disposition, GrantId, MemberId, Settlement};
-use crate::types::Timestamp;
+use chronon_core::types::Timestamp;
 
 impl Group {
     /// Hands a delivery to a transaction. Returns false unless the member or the transaction holds it.

@@ -8,8 +8,8 @@
 //! * A waiting step is in no queue of the group, and stays in memory.
 
 use super::Group;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::events::api::tasks::Step;
 use crate::events::api::values::Mode;
 use crate::events::job_state::{Job, KeyedStep};
@@ -23,7 +23,7 @@ pub(super) struct Steps {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Reached {
     key: u64,
     /// Its attempts so far, while it waits for earlier steps.

@@ -6,13 +6,13 @@
 use core::num::NonZeroU64;
 
 use super::{Group, GroupKey};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::values::MemberId;
-use crate::types::Timestamp;
+use chronon_core::types::Timestamp;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Stopping {
     pub member: MemberId,
     pub flow: u64,

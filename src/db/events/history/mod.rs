@@ -35,11 +35,11 @@ use super::group::Group;
 use super::partition::Partition;
 use super::references::span_end;
 use super::schedule::Slot;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::events::api::history::{HistoryCommand, HistoryObject, HistoryView, UnusedObjects};
 use crate::model::{PartitionName, Retention};
-use crate::types::{Op, u64_of};
+use chronon_core::types::{Op, u64_of};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct History {
@@ -49,7 +49,7 @@ pub(super) struct History {
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(super) struct Progress {
     pub uploaded: Op,
     pub released: Op,
@@ -61,14 +61,14 @@ pub(super) struct Progress {
 
 /// A snapshot row. A group that has never uploaded has none.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(super) enum HistoryRow {
     Object(HistoryObject),
     Progress(Progress),
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(super) enum HistoryKey {
     Object(Op),
     Progress,

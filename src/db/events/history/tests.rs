@@ -8,9 +8,8 @@ use crate::events::group::Moment;
 use crate::events::tests::{event, name};
 use crate::events::{Due, EventsCommand, EventsState, Holder, TopicConfig, snapshot};
 use crate::events::{HistoryCommand, HistoryObject};
-use crate::kernel::Schema;
 use crate::model::{Feature, Retention};
-use crate::types::{Hash, Op, Timestamp};
+use chronon_core::types::{Hash, Op, Timestamp};
 
 fn execute(state: &mut EventsState, op: u64, command: EventsCommand) {
     let moment = Moment { now: Timestamp::from_nanos(op), op: Op::new(op) };
@@ -20,7 +19,7 @@ fn execute(state: &mut EventsState, op: u64, command: EventsCommand) {
 /// Returns a log with a record at op 16, a scheduled event at op 48, and another record at op 80.
 fn log() -> EventsState {
     let mut state = EventsState::default();
-    state.activate(Schema::introducing(Feature::History));
+    state.activate(Feature::History.first_schema());
     let config = TopicConfig { retention: Retention::Log, ..TopicConfig::default() };
     execute(&mut state, 1, EventsCommand::Open { topic: "t".into(), config, id: 1 });
     for (op, id, delay_ms) in [(16, "first", 0), (48, "timer", 1000), (80, "last", 0)] {

@@ -4,7 +4,7 @@ use core::ops::Bound;
 
 use super::{Ids, Named};
 use crate::events::name::NameHash;
-use crate::types::{u64_of, usize_of};
+use chronon_core::types::{u64_of, usize_of};
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct ColdIds {

@@ -6,11 +6,11 @@
 
 use core::ops::Bound;
 
-use crate::collections::PersistentMap;
+use chronon_core::collections::PersistentMap;
 use crate::events::ids::{Fate, Named};
 use crate::events::name::NameTag;
 use crate::events::topic::TopicConfig;
-use crate::types::{Timestamp, u64_of};
+use chronon_core::types::{Timestamp, u64_of};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Duplicates {

@@ -5,7 +5,7 @@
 
 use core::ops::Bound;
 
-use crate::collections::PersistentMap;
+use chronon_core::collections::PersistentMap;
 use crate::events::ids::Fate;
 use crate::events::name::NameTag;
 use crate::events::schedule::Slot;

@@ -21,20 +21,20 @@ pub(in crate::events) use self::cold::ColdIds;
 use self::duplicates::Duplicates;
 use self::keyed::KeyedEvents;
 pub(in crate::events) use self::sweep::Sweep;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::{PersistentMap, RadixMap};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::{PersistentMap, RadixMap};
 use crate::events::api::error::EventsError;
 use crate::events::api::values::{PastEnd, PastName};
 use crate::events::api::view::EventState;
 use crate::events::name::{EventName, NameHash, NameTag};
 use crate::events::schedule::Slot;
 use crate::events::status::EventStatus;
-use crate::types::{Nanos, Timestamp, u64_of};
+use chronon_core::types::{Nanos, Timestamp, u64_of};
 
 /// The stored form of [`EventState`]. A scheduled event also has its due time, which locates it in
 /// the schedule.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum Fate {
     Scheduled {
         due_ms: i64,
@@ -78,7 +78,7 @@ impl Fate {
 
 /// The table's entry for a name.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Named {
     pub offset: u64,
     pub accepted_at: Timestamp,
@@ -150,7 +150,7 @@ pub(in crate::events) struct IdLimits {
 
 /// The number of names whose events are below an offset.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct OlderNames {
     below: u64,
     count: u64,

@@ -6,12 +6,12 @@
 use alloc::vec::Vec;
 
 use super::{Ids, Named};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::name::NameHash;
-use crate::types::{Nanos, TimeReset, Timestamp};
+use chronon_core::types::{Nanos, TimeReset, Timestamp};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum Sweep {
     /// The next one begins half a window after this time.
     Ended(Timestamp),

@@ -3,11 +3,11 @@
 use alloc::boxed::Box;
 use core::num::NonZeroU64;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::{JobOptions, PRIORITY_LOWEST};
 use crate::events::api::tasks::Step;
 use crate::events::name::ordering_hash;
-use crate::types::{Nanos, Timestamp};
+use chronon_core::types::{Nanos, Timestamp};
 
 /// The options of an event. The default stands for an event that has none.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -24,7 +24,7 @@ pub(in crate::events) struct Job {
 
 /// A step, with the hash of its event's ordering key.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct KeyedStep {
     pub step: Step,
     pub key: u64,
@@ -32,7 +32,7 @@ pub(in crate::events) struct KeyedStep {
 
 /// The events of one flow that have one priority.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Lane {
     /// A hash of the flow's key, or 0 for none. Flows whose hashes collide are one flow.
     pub flow: u64,
@@ -42,7 +42,7 @@ pub(in crate::events) struct Lane {
 
 /// The options of an event other than its lane. See [`JobOptions`].
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Terms {
     pub attempts_max: Option<u32>,
     pub backoff: Option<Nanos>,

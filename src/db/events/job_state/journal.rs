@@ -12,11 +12,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use crate::codec;
-use crate::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec;
+use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::events::api::job_values::AttemptDetail;
-use crate::types::{Blob, u64_of};
+use chronon_core::types::{Blob, u64_of};
 
 /// A note that a [`Journal`] can hold.
 pub(in crate::events) trait Note: wire::Encode + wire::Decode<()> {
@@ -29,7 +29,7 @@ pub(in crate::events) trait Note: wire::Encode + wire::Decode<()> {
 
 /// The result that a consumer group has given for an event.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct JobResult {
     pub group: String,
     pub result: Blob,
@@ -68,7 +68,7 @@ pub(in crate::events) struct Journal {
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct JournalHead {
     /// The notes below this position are displaced.
     start: u64,
@@ -80,7 +80,7 @@ pub(in crate::events) struct JournalHead {
 
 /// A piece of an encoded note.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Part {
     /// The offset of the note's event.
     pub offset: u64,

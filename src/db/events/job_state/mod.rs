@@ -20,8 +20,8 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::num::NonZeroU64;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::events::api::tasks::COUNTED_TASKS_MAX;
 use crate::events::api::values::GrantId;
 use notices::Notices;
@@ -51,7 +51,7 @@ pub(in crate::events) struct JobState {
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct JobHead {
     pub lanes: Lanes,
     /// Of the cancelled deliveries with the latest grant, the one with the lowest sequence number.
@@ -60,7 +60,7 @@ pub(in crate::events) struct JobHead {
 
 /// The furthest that an event with a flow or a priority has come.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum Lanes {
     #[default]
     Unused,

@@ -4,10 +4,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::events::api::job_values::{Notice, NoticeSubject, WrittenNotice};
-use crate::types::Timestamp;
+use chronon_core::types::Timestamp;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Notices {
@@ -22,7 +22,7 @@ pub(in crate::events) struct Notices {
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct NoticeCounts {
     /// No number is used twice, because it is part of the notice's message id.
     next_number: u64,

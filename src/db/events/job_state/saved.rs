@@ -9,17 +9,17 @@ use super::job::Job;
 use super::journal::{JournalHead, Part};
 use super::notices::NoticeCounts;
 use super::{JobHead, JobState};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::events::api::job_values::Notice;
 use crate::events::api::trail::{Cancellation, Redrive};
-use crate::types::TimeReset;
+use chronon_core::types::TimeReset;
 
 /// The key of a row: its section, and its key there. Rows are written in this order.
 pub(in crate::events) type JobRowKey = (Section, u64);
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum Section {
     Head,
     Pending,
@@ -42,7 +42,7 @@ pub(in crate::events) enum Section {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum JobRow {
     Head(JobHead, NoticeCounts, Box<[JournalHead; 2]>),
     Pending(u64, Job),

@@ -8,8 +8,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use crate::collections::PersistentMap;
-use crate::collections::sorted::Order as _;
+use chronon_core::collections::PersistentMap;
+use chronon_core::collections::sorted::Order as _;
 use crate::events::api::trail::{Cancellation, Redrive};
 
 /// The first three maps number their entries in order of arrival.

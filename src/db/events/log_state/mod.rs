@@ -7,14 +7,14 @@ mod uncommitted;
 
 use core::ops::{Bound, Range};
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::events::api::log_values::Saving;
 use crate::events::api::log_view::{Cleaning, Hold};
 use crate::events::backlog::Backlog;
 use crate::events::name::{NameHash, NameTag};
 use crate::events::schedule::Record;
-use crate::types::{Op, TimeReset, Timestamp};
+use chronon_core::types::{Op, TimeReset, Timestamp};
 pub(in crate::events) use participants::{ParticipantKey, ParticipantRow, Participants};
 use producers::{Producer, Producers};
 pub(in crate::events) use time_index::PAGE as TIME_PAGE;
@@ -39,7 +39,7 @@ pub(in crate::events) struct LogState {
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct LogHead {
     /// Readers of the log see no event below this sequence number.
     pub floor: u64,
@@ -50,7 +50,7 @@ pub(in crate::events) struct LogHead {
 
 /// An event that has passed all checks and has an offset, but is neither scheduled nor ready.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Incoming {
     pub record: Record,
     /// `None` for a record without a message id.
@@ -64,7 +64,7 @@ pub(in crate::events) struct Incoming {
 
 /// A snapshot row.
 #[derive(Clone, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum LogRow {
     Head(LogHead, Option<i64>),
     Producer(i64, Producer),
@@ -79,7 +79,7 @@ pub(in crate::events) enum LogRow {
 
 /// The key of a row. Rows are written in this order.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum LogKey {
     Head,
     Producer(i64),

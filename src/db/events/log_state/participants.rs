@@ -3,8 +3,8 @@
 use alloc::collections::BTreeSet;
 use core::ops::Bound;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::{IntervalSet, PersistentMap};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::{IntervalSet, PersistentMap};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Participants {
@@ -16,7 +16,7 @@ pub(in crate::events) struct Participants {
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Participant {
     /// The numbers of the partitions that may hold staged work.
     pub partitions: BTreeSet<u32>,
@@ -26,12 +26,12 @@ pub(in crate::events) struct Participant {
 
 /// A snapshot row.
 #[derive(Clone, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct ParticipantRow(ParticipantKey, Participant);
 
 /// The key of a row. Rows are written in this order.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum ParticipantKey {
     Floor(u64),
     Resolved(u64),

@@ -2,11 +2,11 @@
 
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use crate::events::api::log_values::{AppendError, ProducerSequence};
 use crate::events::api::log_view::ProducerView;
-use crate::types::{Nanos, Timestamp};
+use chronon_core::types::{Nanos, Timestamp};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Producers {
@@ -17,7 +17,7 @@ pub(in crate::events) struct Producers {
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Producer {
     epoch: i16,
     pub(super) at: Timestamp,

@@ -2,7 +2,7 @@
 
 use core::ops::Bound;
 
-use crate::collections::PersistentMap;
+use chronon_core::collections::PersistentMap;
 
 /// An upper bound on the timestamps in each page of sequence numbers.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

@@ -2,8 +2,8 @@
 
 use core::ops::{Bound, Range};
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Uncommitted {
@@ -14,7 +14,7 @@ pub(in crate::events) struct Uncommitted {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum Owner {
     Aborted,
     Transaction(u64),

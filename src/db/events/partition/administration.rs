@@ -8,7 +8,7 @@ use crate::events::api::values::{GroupChange, Start};
 use crate::events::group::{Group, GroupKey, Moment, Retirement};
 use crate::events::partition::{GROUPS_MAX, Partition, check_options};
 use crate::model::Feature;
-use crate::types::u64_of;
+use chronon_core::types::u64_of;
 
 impl Partition {
     /// Pauses or resumes a group.

@@ -17,7 +17,7 @@ use crate::events::name::NameHash;
 use crate::events::partition::Partition;
 use crate::events::schedule::at_ms;
 use crate::model::Feature;
-use crate::types::{Nanos, Timestamp, u64_of};
+use chronon_core::types::{Nanos, Timestamp, u64_of};
 
 impl Partition {
     pub(in crate::events) fn read_log(&self, read: &LogRead, bytes_max: u64, runs_max: usize) -> LogPage {

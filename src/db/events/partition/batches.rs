@@ -12,7 +12,7 @@ use crate::events::log_state::{Incoming, Owner};
 use crate::events::name::NameHash;
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition, due_ms};
 use crate::events::schedule::{EVENT_BYTES_MAX, Record, at_ms};
-use crate::types::u64_of;
+use chronon_core::types::u64_of;
 
 /// The records of one command that change scheduled events.
 pub(in crate::events) struct Changes<'a> {

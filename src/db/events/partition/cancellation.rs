@@ -18,7 +18,7 @@ use crate::events::ids::{Fate, Named};
 use crate::events::name::NameHash;
 use crate::events::schedule::Slot;
 use crate::model::Feature;
-use crate::types::{Timestamp, usize_of};
+use chronon_core::types::{Timestamp, usize_of};
 
 impl Partition {
     /// Returns the places of a name's unfinished events, as many as one command may cancel.

@@ -16,7 +16,7 @@ use crate::events::backlog::Ready;
 use crate::events::partition::Partition;
 use crate::events::schedule::Slot;
 use crate::model::Retention;
-use crate::types::Op;
+use chronon_core::types::Op;
 
 impl EventsState {
     /// Returns the op from which the log must be retained.

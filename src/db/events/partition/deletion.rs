@@ -7,7 +7,7 @@ use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::answer::EventsAnswer;
 use crate::events::group::Moment;
 use crate::events::partition::Partition;
-use crate::types::u64_of;
+use chronon_core::types::u64_of;
 
 impl Partition {
     /// Stops the partition's schedule and grants, and starts to free its state.

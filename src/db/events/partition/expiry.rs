@@ -6,7 +6,7 @@ use crate::events::ids::Fate;
 use crate::events::partition::Partition;
 use crate::events::status::EventStatus;
 use crate::model::Feature;
-use crate::types::Timestamp;
+use chronon_core::types::Timestamp;
 
 impl Partition {
     /// Expires a ready event whose alarm has fired.

@@ -6,7 +6,7 @@ use crate::events::ids::{Fate, Named};
 use crate::events::name::NameHash;
 use crate::events::schedule::Record;
 use crate::model::Feature;
-use crate::types::{Timestamp, usize_of};
+use chronon_core::types::{Timestamp, usize_of};
 
 impl Partition {
     /// Returns the event that holds this name. One that has ended gives up its name once the window has passed.

@@ -26,7 +26,7 @@ use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
-use crate::collections::{IntervalSet, PersistentMap};
+use chronon_core::collections::{IntervalSet, PersistentMap};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::answer::{Deliveries, Published};
 use crate::events::api::error::{EventsError, Refusal, check_name};
@@ -48,9 +48,9 @@ use crate::events::references::References;
 use crate::events::schedule::{self, Record, Schedule, Slot, at_ms};
 use crate::events::status::EventStatus;
 use crate::events::topic::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, TopicConfig};
-use crate::kernel::Schema;
+use chronon_core::kernel::Schema;
 use crate::model::{Feature, PartitionName};
-use crate::types::{Nanos, Timestamp, u64_of};
+use chronon_core::types::{Nanos, Timestamp, u64_of};
 pub(in crate::events) use batches::Changes;
 use singletons::Overlap;
 

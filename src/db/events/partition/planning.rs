@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::collections::sorted::Order as _;
+use chronon_core::collections::sorted::Order as _;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::answer::{EventsAnswer, Published};
 use crate::events::api::error::{EventsError, check_name};
@@ -21,7 +21,7 @@ use crate::events::recurring::{
 };
 use crate::events::schedule::at_ms;
 use crate::model::Feature;
-use crate::types::{Timestamp, u64_of};
+use chronon_core::types::{Timestamp, u64_of};
 
 impl Partition {
     /// Creates or replaces a recurring schedule.

@@ -18,7 +18,7 @@ use crate::events::ids::PREFETCH_MAX;
 use crate::events::log_state::TIME_PAGE;
 use crate::events::partition::Partition;
 use crate::model::{Feature, Retention};
-use crate::types::{Timestamp, u64_of};
+use chronon_core::types::{Timestamp, u64_of};
 
 impl Partition {
     /// Applies the topic's retention to a bounded number of events. Later log entries continue.

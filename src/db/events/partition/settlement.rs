@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::collections::NumberRun;
+use chronon_core::collections::NumberRun;
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::{EventsAnswer, Settled};
 use crate::events::api::error::EventsError;

@@ -7,7 +7,7 @@
 
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::Published;
 use crate::events::api::error::{EventsError, Refusal};
@@ -17,11 +17,11 @@ use crate::events::group::Moment;
 use crate::events::in_place::EventInPlace;
 use crate::events::name::EventHashes;
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition};
-use crate::types::Timestamp;
+use chronon_core::types::Timestamp;
 
 /// The splits that a partition has taken part in. The default has none.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Splits {
     /// The keys that have moved to its children.
     pub fence: Vec<KeyHalf>,

@@ -13,7 +13,7 @@ use crate::events::api::log_values::RecordBatch;
 use crate::events::backlog::Ready;
 use crate::events::log_state::Owner;
 use crate::model::{Feature, Retention};
-use crate::types::Timestamp;
+use chronon_core::types::Timestamp;
 
 impl Partition {
     /// Returns the sequence number at which consumers wait for a transaction, or else the end of the ready sequence.

@@ -14,7 +14,7 @@ use crate::events::log_state::Incoming;
 use crate::events::name::NameHash;
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition, due_ms, expires_ms};
 use crate::events::schedule::{Record, at_ms};
-use crate::types::{Op, Timestamp, u64_of};
+use chronon_core::types::{Op, Timestamp, u64_of};
 
 impl Partition {
     /// Like [`Self::publish_routed`], but the event waits for the transaction's decision.

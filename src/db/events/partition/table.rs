@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::Partition;
-use crate::collections::PersistentMap;
-use crate::types::Op;
+use chronon_core::collections::PersistentMap;
+use chronon_core::types::Op;
 
 /// Partitions by number.
 #[derive(Clone, Debug, Default)]

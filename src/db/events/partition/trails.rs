@@ -8,7 +8,7 @@ use super::Partition;
 use crate::events::api::trail::{Cancellation, EventTrail, Redrive};
 use crate::events::schedule::Record;
 use crate::model::Feature;
-use crate::types::Timestamp;
+use chronon_core::types::Timestamp;
 
 impl Partition {
     /// Call it before the event leaves its consumer groups. `seq` is `None` for a scheduled event.

@@ -18,17 +18,17 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::answer::EventsAnswer;
 use crate::events::api::error::{EventsError, check_name};
 use crate::events::api::values::{Rule, Stored};
 use crate::events::name::EventName;
-use crate::types::{Op, TimeReset, Timestamp};
+use chronon_core::types::{Op, TimeReset, Timestamp};
 pub(in crate::events) use table::Schedules;
 
 /// A recurring schedule.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Recurring {
     pub name: String,
     pub rule: Rule,

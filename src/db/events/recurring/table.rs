@@ -3,7 +3,7 @@
 use alloc::string::String;
 use core::ops::Bound;
 
-use crate::collections::PersistentMap;
+use chronon_core::collections::PersistentMap;
 use crate::events::name::NameHash;
 use crate::events::recurring::Recurring;
 

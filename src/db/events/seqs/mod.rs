@@ -4,14 +4,14 @@ mod packed;
 
 pub(in crate::events) use packed::{PackedQueue, Page, Queued, merged};
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::{IntervalSet, Stretch};
-use crate::kernel::Schema;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::{IntervalSet, Stretch};
+use chronon_core::kernel::Schema;
 use crate::model::Feature;
 
 /// The stored form of a [`Stretch`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct SavedStretch {
     first_word: u64,
     further_words: u64,

@@ -13,10 +13,10 @@ use alloc::vec::Vec;
 use core::iter;
 use core::ops::Bound;
 
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::collections::PersistentMap;
-use crate::kernel::runs::varint;
-use crate::types::Timestamp;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
+use chronon_core::kernel::runs::varint;
+use chronon_core::types::Timestamp;
 
 /// A sorted set of entries. Cloning it takes constant time.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -28,7 +28,7 @@ pub(in crate::events) struct PackedQueue {
 
 /// The place of an event in a queue.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Queued {
     /// The ordering key or the flow, in a queue that has a part for each.
     pub name: u64,
@@ -38,7 +38,7 @@ pub(in crate::events) struct Queued {
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Page(Vec<u8>);
 
 #[derive(Clone, Copy)]

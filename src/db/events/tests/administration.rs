@@ -13,7 +13,7 @@ use crate::events::{
     RestoredEvent, SettleNotes, Settled, Settlement, Start, TopicConfig,
 };
 use crate::model::{PartitionName, Retention};
-use crate::types::{Nanos, Timestamp};
+use chronon_core::types::{Nanos, Timestamp};
 
 /// Returns a partition with ready events `a` to `d`. Member 1 of group `g` holds two of them.
 fn four() -> Fixture {

@@ -12,9 +12,9 @@ use crate::events::{
     Due, EventsAnswer, EventsCommand, EventsError, Forwarded, GrantId, LogId, Published, Refusal,
     RestoredEvent, Source, StagedPart, TopicConfig,
 };
-use crate::kernel::Schema;
+use chronon_core::kernel::Schema;
 use crate::model::PartitionName;
-use crate::types::{Blob, Timestamp};
+use chronon_core::types::{Blob, Timestamp};
 
 /// Returns commands that each accept one event.
 fn commands() -> [EventsCommand; 5] {

@@ -5,16 +5,16 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::{Fixture, event};
-use crate::codec;
+use chronon_core::codec;
 use crate::events::format::Encoding;
 use crate::events::{
     Due, Events, EventsAnswer, EventsCommand, EventsError, EventsState, Forwarded, GrantId, KeyHalf, LogId,
     Published, Refusal, Source, StagedPart, TopicConfig,
 };
 use crate::format::fields::LOG_KEPT_MAX;
-use crate::kernel::{ChrApplication, Cursor, Schema};
+use chronon_core::kernel::{ChrApplication, Cursor, Schema};
 use crate::model::{Form, PartitionName, Retention};
-use crate::types::Op;
+use chronon_core::types::Op;
 
 fn name() -> PartitionName {
     PartitionName { topic: "t".into(), position: Some(3) }

@@ -14,7 +14,7 @@ use crate::events::{
     Mode, NewEvent, Published, SettleNotes, Settled, Settlement, Source, Start, TopicConfig,
 };
 use crate::model::PartitionName;
-use crate::types::{Blob, Nanos, Op};
+use chronon_core::types::{Blob, Nanos, Op};
 
 /// The target's result for a forwarded event.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

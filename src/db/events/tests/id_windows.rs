@@ -10,7 +10,7 @@ use crate::events::{
     Succession, TopicConfig,
 };
 use crate::model::PartitionName;
-use crate::types::Nanos;
+use chronon_core::types::Nanos;
 
 const WINDOW_MS: u64 = 60_000;
 

@@ -13,7 +13,7 @@ use crate::events::{
     MemberId, Mode, OptionalFields, Published, Rate, Rule, SettleNotes, Settled, Settlement, Share, Start,
     Succession, TopicConfig, snapshot,
 };
-use crate::types::{Blob, Nanos, TimeReset, Timestamp};
+use chronon_core::types::{Blob, Nanos, TimeReset, Timestamp};
 
 impl Fixture {
     /// Returns a partition of the newest schema with the group `g`.

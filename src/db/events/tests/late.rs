@@ -9,7 +9,7 @@ use crate::events::{
     GroupOptions, MemberId, Mode, NewEvent, SettleNotes, Settled, Settlement, Start, TopicConfig, snapshot,
 };
 use crate::model::PartitionName;
-use crate::types::Nanos;
+use chronon_core::types::Nanos;
 
 /// Returns a partition of schema 2 in which member 1 holds event `a` and has no free credit.
 fn holding(options: GroupOptions) -> (Fixture, Delivery) {

@@ -7,9 +7,9 @@ use super::{Fixture, LEASE, options};
 use crate::events::{
     CLAIM_MAX, Events, EventsCommand, EventsError, EventsState, MemberId, Mode, SettleNotes, TopicConfig,
 };
-use crate::kernel::ChrApplication;
+use chronon_core::kernel::ChrApplication;
 use crate::model::PartitionName;
-use crate::types::Nanos;
+use chronon_core::types::Nanos;
 
 fn is_out_of_range(command: EventsCommand) -> bool {
     match Fixture::new(TopicConfig::default()).ask(command) {

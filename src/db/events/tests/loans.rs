@@ -10,7 +10,7 @@ use crate::events::{
     Amount, Direction, Disposition, EventsAnswer, EventsCommand, EventsQuery, EventsView, GroupLimits,
     Holdings, Moved, PortionChange, Share, flow_hash,
 };
-use crate::types::Nanos;
+use chronon_core::types::Nanos;
 
 const LOWER: Direction = Direction::Lower { count: 2, original_count: 2 };
 

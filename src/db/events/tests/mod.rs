@@ -32,9 +32,9 @@ use super::{
     NewEvent, Published, Refusal, Settled, Settlement, Start, TopicConfig,
 };
 use crate::events::{EventsCommand, SettleNotes};
-use crate::kernel::ChrApplication;
+use chronon_core::kernel::ChrApplication;
 use crate::model::{PartitionName, Retention};
-use crate::types::{Blob, Nanos, Op, Timestamp};
+use chronon_core::types::{Blob, Nanos, Op, Timestamp};
 
 pub(super) const MS: u64 = 1_000_000;
 pub(super) const LEASE: Nanos = Nanos::from_millis(10_000);

@@ -13,7 +13,7 @@ use crate::events::{
     Transfer,
 };
 use crate::model::{PartitionName, Retention};
-use crate::types::{Blob, Nanos, Op, usize_of};
+use chronon_core::types::{Blob, Nanos, Op, usize_of};
 
 impl Fixture {
     fn recurs(&mut self, every_ms: u64) -> (Op, i64, Vec<u64>) {

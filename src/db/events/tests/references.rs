@@ -11,7 +11,7 @@ use crate::events::{
     Holder, Mode, Rule, Succession, TopicConfig,
 };
 use crate::model::PartitionName;
-use crate::types::{Op, Timestamp};
+use chronon_core::types::{Op, Timestamp};
 
 impl Fixture {
     /// Returns the references to entries below `op`.

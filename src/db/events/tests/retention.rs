@@ -11,7 +11,7 @@ use crate::events::{
     TopicConfig,
 };
 use crate::model::PartitionName;
-use crate::types::{Nanos, Timestamp};
+use chronon_core::types::{Nanos, Timestamp};
 
 fn first(config: &TopicConfig) -> Fixture {
     let mut fixture = Fixture::keeping(100, config.clone());

@@ -8,7 +8,7 @@ use super::{Fixture, nack, options, settlement};
 use crate::events::{
     Disposition, Due, EventsQuery, EventsView, GroupOptions, Mode, Settlement, TopicConfig, snapshot,
 };
-use crate::types::{Nanos, Op};
+use chronon_core::types::{Nanos, Op};
 
 /// Publishes 13 events. One consumer needs 100 ms for each, and always fails those at offsets 0 to 2.
 /// Returns the offsets of its first 16 deliveries.

@@ -13,10 +13,10 @@ use crate::events::{
     Expires, FieldTable, GrantId, Held, Holder, JobOptions, MemberId, Mode, NewEvent, OptionalFields,
     SettleNotes, Settlement, TopicConfig, snapshot,
 };
-use crate::kernel::runs::Tuning;
-use crate::kernel::runs::tests::twins::Twins;
+use chronon_core::kernel::runs::Tuning;
+use chronon_core::testing::Twins;
 use crate::model::{PartitionName, Retention};
-use crate::types::{Nanos, Op, Prng, Timestamp};
+use chronon_core::types::{Nanos, Op, Prng, Timestamp};
 
 struct Users {
     twins: Twins<Builtin>,

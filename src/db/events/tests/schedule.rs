@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use crate::events::api::values::Stored;
 use crate::events::name::NameTag;
 use crate::events::schedule::{Record, Schedule, Slot};
-use crate::types::{Op, Timestamp};
+use chronon_core::types::{Op, Timestamp};
 
 #[derive(Clone, Debug)]
 enum Act {

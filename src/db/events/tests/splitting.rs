@@ -11,7 +11,7 @@ use crate::events::{
     LogId, Mode, Published, Refusal, Source, SplitKey, StagedPart, TopicConfig, snapshot,
 };
 use crate::model::PartitionName;
-use crate::types::{Nanos, Op};
+use chronon_core::types::{Nanos, Op};
 
 const HALF: KeyHalf = KeyHalf { bit: 0, moves_keys: false };
 const LATER: Due = Due::In(1_000_000);

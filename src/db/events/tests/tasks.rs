@@ -6,13 +6,13 @@ use alloc::{format, vec};
 
 use super::jobs::{TAGGED, fields};
 use super::{Fixture, event, nack, options};
-use crate::codec;
+use chronon_core::codec;
 use crate::events::{
     AttemptReport, DeclaredTask, Disposition, Due, EventsCommand, EventsQuery, EventsView, GroupLimits,
     JobOptions, MemberId, Mode, NamedLimit, NewEvent, RESULT_BYTES_MAX, Rate, SettleNotes, Settlement, Step,
     TASK_KEY,
 };
-use crate::types::Nanos;
+use chronon_core::types::Nanos;
 
 /// Publishes calls, each with its task and its options. All have one key.
 pub(super) fn with_calls(calls: impl IntoIterator<Item = (&'static str, JobOptions)>) -> Fixture {

@@ -22,8 +22,8 @@ use crate::events::partition::Partition;
 use crate::events::partition::jobs::SCANNED_MAX;
 use crate::events::partition::retention::EVENTS_AT_ONCE;
 use crate::events::{ALARMS_MAX, BATCH_MAX, EventsState};
-use crate::kernel::runs::Needs;
-use crate::types::{Timestamp, u64_of, usize_of};
+use chronon_core::kernel::runs::Needs;
+use chronon_core::types::{Timestamp, u64_of, usize_of};
 
 /// The partitions with retained events on disk that an entry touches.
 pub(super) struct BacklogUses<'a> {

@@ -20,9 +20,9 @@ use super::partition::Partition;
 use super::partition::cold::rows::ROW_EVENTS_MAX;
 use super::partition::cold::{SCHEDULED, key_of, lane_of, name_tag};
 use super::schedule::Slot;
-use crate::kernel::runs::{ColdTable, Needs, Row, RowBatch, RowKey, Tiered};
+use chronon_core::kernel::runs::{ColdTable, Needs, Row, RowBatch, RowKey, Tiered};
 use crate::model::PartitionName;
-use crate::types::Timestamp;
+use chronon_core::types::Timestamp;
 
 impl Tiered for EventsState {
     fn tables(&self) -> Vec<(u64, u64)> {

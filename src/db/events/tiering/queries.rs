@@ -17,9 +17,9 @@ use crate::events::partition::compaction::{COLD_PARTITIONS_MAX, COLD_ROWS_MAX};
 use crate::events::reading::ROWS_MAX;
 use crate::events::schedule::Slot;
 use crate::events::{EventsState, OCCURRENCES_MAX};
-use crate::kernel::runs::Needs;
+use chronon_core::kernel::runs::Needs;
 use crate::model::PartitionName;
-use crate::types::{Op, u64_of};
+use chronon_core::types::{Op, u64_of};
 
 impl EventsState {
     pub(crate) fn declare_for_query(&self, query: &EventsQuery, needs: &mut Needs) {

@@ -9,7 +9,7 @@ use super::backlogs::BacklogUse;
 use crate::events::BATCH_MAX;
 use crate::events::group::Group;
 use crate::events::partition::Partition;
-use crate::types::{Timestamp, usize_of};
+use chronon_core::types::{Timestamp, usize_of};
 
 impl Partition {
     /// Returns a list of the events on disk for each queue, in the order in which the entry needs them.

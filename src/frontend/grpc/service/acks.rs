@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::pin::pin;
 
-use chronon_core::events::{
+use chronon_db::events::{
     AttemptReport, Disposition, RESULT_BYTES_MAX, Settled, Settlement, TRACE_BYTES_MAX, WHY_BYTES_MAX,
 };
 use chronon_core::types::{Blob, Nanos};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronon_broker::api::{Delivered, Item, Membership, Refused, Settle};
 use chronon_broker::drain::ServingState;
-use chronon_core::events::{Disposition, EventOrigin, Settled, Settlement};
+use chronon_db::events::{Disposition, EventOrigin, Settled, Settlement};
 use chronon_wire::batches::{Encoded, OutgoingEvent, put_run};
 use chronon_wire::limits::ACKS_MAX;
 use chronon_wire::proto::ext::batch_service_server::BatchService;

@@ -1,6 +1,6 @@
 //! `EffectService`: manages webhook endpoints, and serves pull workers (see `pull.rs`).
 
-use chronon_core::catalog::Endpoint;
+use chronon_db::catalog::Endpoint;
 use tonic::{Request, Response, Status};
 
 use super::{Api, given, pull, respond, status};

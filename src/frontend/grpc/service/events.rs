@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use chronon_core::events::{CREDITS_MAX, EventData};
+use chronon_db::events::{CREDITS_MAX, EventData};
 use futures_util::stream::{self, StreamExt as _};
 use prost::Message as _;
 use tokio::time::timeout;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use chronon_core::events::GroupView;
+use chronon_db::events::GroupView;
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 

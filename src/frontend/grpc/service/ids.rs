@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use chronon_core::events::{EventName, EventStatus};
+use chronon_db::events::{EventName, EventStatus};
 use tonic::{Request, Response, Status};
 
 use super::events::status_word;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronon_core::events::EventName;
+use chronon_db::events::EventName;
 use tonic::{Request, Response, Status};
 
 use super::{Answers, Api, answers, respond, status};

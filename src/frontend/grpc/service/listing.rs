@@ -1,6 +1,6 @@
 //! Lists the events of a topic by state, one page at a time.
 
-use chronon_core::events::EventStatus;
+use chronon_db::events::EventStatus;
 
 use super::Api;
 use crate::shared::convert::{self, signed};

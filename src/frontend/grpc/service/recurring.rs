@@ -1,6 +1,6 @@
 //! `RecurringService`, and the conversion of recurring schedules to and from protobuf messages.
 
-use chronon_core::events::Rule;
+use chronon_db::events::Rule;
 use tonic::{Request, Response, Status};
 
 use super::{Api, respond, status};

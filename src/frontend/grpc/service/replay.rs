@@ -1,6 +1,6 @@
 //! `EventService.Replay`, which streams a topic's retained events.
 
-use chronon_core::events::KeptFrom;
+use chronon_db::events::KeptFrom;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tonic::Status;
 

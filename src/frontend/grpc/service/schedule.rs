@@ -1,7 +1,7 @@
 //! `ScheduleService`: lists, cancels and moves events that are not due yet, and manages recurring
 //! schedules.
 
-use chronon_core::events::{Due, EventName};
+use chronon_db::events::{Due, EventName};
 use tonic::{Request, Response, Status};
 
 use super::ids::named;

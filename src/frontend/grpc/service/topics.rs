@@ -1,6 +1,6 @@
 //! `TopicService`: creates, describes, alters, pauses and deletes topics.
 
-use chronon_core::events::TopicConfig;
+use chronon_db::events::TopicConfig;
 use tonic::{Request, Response, Status};
 
 use super::{Api, respond, status};

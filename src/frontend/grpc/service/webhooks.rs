@@ -1,7 +1,7 @@
 //! `WebhookService`: schedules single webhooks, and manages endpoints with custom headers.
 
-use chronon_core::catalog::Endpoint;
-use chronon_core::events::{Due, Expires, Published};
+use chronon_db::catalog::Endpoint;
+use chronon_db::events::{Due, Expires, Published};
 use chronon_core::types::Blob;
 use tonic::{Request, Response, Status};
 

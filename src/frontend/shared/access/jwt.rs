@@ -5,7 +5,7 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use chronon_core::catalog::access::{JwtAlgorithm, JwtIssuer, JwtKey};
+use chronon_db::catalog::access::{JwtAlgorithm, JwtIssuer, JwtKey};
 use chronon_core::types::Timestamp;
 use ring::error::Unspecified;
 use ring::signature::{

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use chronon_core::catalog::access::{JwtAlgorithm, JwtKey};
+use chronon_db::catalog::access::{JwtAlgorithm, JwtKey};
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyAlgorithm};
 use serde::Deserialize as _;
 use serde_json::Value;

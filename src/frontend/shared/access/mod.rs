@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use axum::http::HeaderValue;
-use chronon_core::catalog::access::JwtIssuer;
+use chronon_db::catalog::access::JwtIssuer;
 use chronon_core::types::Hash;
 use tokio_rustls::server::TlsStream;
 

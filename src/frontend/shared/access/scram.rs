@@ -6,7 +6,7 @@
 
 use std::num::NonZeroU32;
 
-use chronon_core::catalog::access::{Token, TokenId};
+use chronon_db::catalog::access::{Token, TokenId};
 use chronon_core::types::Hash;
 use ring::{digest, hmac, pbkdf2};
 use tokio::task::spawn_blocking;

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use chronon_broker::api::{Credential, Refused};
-use chronon_core::catalog::access::AccessState;
+use chronon_db::catalog::access::AccessState;
 
 /// The party whose share a request uses.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]

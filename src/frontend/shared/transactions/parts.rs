@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use chronon_core::events::{Published, Settled};
+use chronon_db::events::{Published, Settled};
 
 use crate::shared::delivery_ids::{DELIVERY_ID_BYTES_MAX, read_delivery_id};
 use chronon_broker::api::{Acknowledgement, Refused, Staged};

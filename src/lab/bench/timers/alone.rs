@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use chronon_core::events::Timers;
+use chronon_db::events::Timers;
 use chronon_core::types::Timestamp;
 use serde_json::{Value, json};
 

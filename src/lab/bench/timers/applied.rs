@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use chronon_core::codec::{self, ByteWriter};
 use chronon_core::engine::EngineConfig;
-use chronon_core::events::{
+use chronon_db::events::{
     ALARMS_MAX, BATCH_MAX, Due, EventName, Events, EventsCommand, EventsQuery, EventsView, First, NewEvent,
     TopicConfig,
 };

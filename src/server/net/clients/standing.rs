@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use chronon_core::builtin::BuiltinQuery;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_core::codec;
 use chronon_core::codec::frame::Frame;
 use chronon_core::node::{About, Query};

@@ -1,6 +1,6 @@
 //! Checks that a consumer group uses every free credit, and that its members learn of their grants.
 
-use chronon_core::events::{EventsQuery, GrantId, MemberId, Mode};
+use chronon_db::events::{EventsQuery, GrantId, MemberId, Mode};
 
 use super::super::picture::Change;
 use super::{Group, Member, Stage};

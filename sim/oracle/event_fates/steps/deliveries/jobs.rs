@@ -1,10 +1,10 @@
 //! Passes the commands about jobs, and the deliveries after each entry, to a consumer group's model of jobs.
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_core::events::{
+use chronon_db::events::{
     DeliveryState, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId, GroupView, Moved,
 };
-use chronon_core::model::Feature;
+use chronon_db::model::Feature;
 use chronon_core::types::Nanos;
 
 use super::super::jobs::{Lease, Seen};

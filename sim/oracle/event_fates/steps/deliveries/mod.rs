@@ -5,11 +5,11 @@ mod jobs;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
-use chronon_core::events::{
+use chronon_db::events::{
     DeliveryState, Disposition, EventsAnswer, EventsCommand, EventsError, GrantId, GroupChange, GroupOptions,
     GroupView, MemberId, Mode, Settled, Settlement, Start,
 };
-use chronon_core::model::{Feature, Retention};
+use chronon_db::model::{Feature, Retention};
 use chronon_core::types::{Nanos, Op};
 
 use super::acts::{Act, Effect, Said};

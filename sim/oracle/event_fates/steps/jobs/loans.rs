@@ -1,7 +1,7 @@
 //! Bounds the portions of the limits of flows that a partition has, among several.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{Amount, Direction, GroupLimits, Rate, Share, flow_hash};
+use chronon_db::events::{Amount, Direction, GroupLimits, Rate, Share, flow_hash};
 
 /// The slots and the units of the rate.
 type Portion = (u32, u32);

@@ -20,7 +20,7 @@ mod overlaps;
 mod paces;
 mod stopping;
 
-use chronon_core::events::{
+use chronon_db::events::{
     CancelledEvent, CancelledStage, DeliveryState, EventPlace, EventsAnswer, EventsCommand,
 };
 

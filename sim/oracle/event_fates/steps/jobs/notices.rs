@@ -1,7 +1,7 @@
 //! Checks that a partition queues exactly one notice of each failure, and keeps it until it is published.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::events::{EventsQuery, EventsView, Notice, NoticeSubject, WrittenNotice};
+use chronon_db::events::{EventsQuery, EventsView, Notice, NoticeSubject, WrittenNotice};
 
 use crate::oracle::event_fates::Compared;
 use crate::oracle::event_fates::broken::Broken;

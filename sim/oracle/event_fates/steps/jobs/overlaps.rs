@@ -5,8 +5,8 @@
 //!
 //! An entry with one command finishes events, but makes none unfinished again before it skips.
 
-use chronon_core::events::DeliveryState;
-use chronon_core::model::Feature;
+use chronon_db::events::DeliveryState;
+use chronon_db::model::Feature;
 
 use super::super::Topic;
 use super::super::picture::{Change, Picture};

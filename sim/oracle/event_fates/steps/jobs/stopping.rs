@@ -1,7 +1,7 @@
 //! Follows the cancelled deliveries whose workers have not been told. They still run, so they count against the limits.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::events::MemberId;
+use chronon_db::events::MemberId;
 
 use crate::oracle::time_step::StepBack;
 

@@ -6,7 +6,7 @@
 
 use anyhow::{Context as _, ensure};
 use chronon_client::events::draw_name;
-use chronon_core::events::MESSAGE_ID_BYTES_MAX;
+use chronon_db::events::MESSAGE_ID_BYTES_MAX;
 use redis::Value;
 
 use super::connection::Connection;

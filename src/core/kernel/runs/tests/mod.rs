@@ -2,7 +2,6 @@
 
 mod formats;
 mod pantry;
-pub(crate) mod twins;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -11,7 +10,7 @@ use super::{Space, Tuning};
 use crate::codec;
 use crate::types::Prng;
 use pantry::{Order, Pantry};
-use twins::Twins;
+use crate::testing::Twins;
 
 fn put(key: u64, value: u64, lasts_ms: u64) -> Vec<u8> {
     codec::encode(&Order::Put { key, value, lasts_ms })

@@ -10,7 +10,7 @@ use crate::events::api::jobs::PRIORITY_LOWEST;
 use crate::events::group::Group;
 use crate::events::group::grant::STEPS_MAX;
 use crate::events::seqs::{Queued, merged};
-use crate::types::usize_of;
+use chronon_core::types::usize_of;
 
 /// The deliveries and paces that an entry ends by name.
 #[derive(Debug, Default)]

@@ -15,11 +15,11 @@ pub(in crate::events) use fronts::Endings;
 pub(in crate::events) use rows::DeliveryRow;
 
 use super::{Group, GroupKey};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::jobs::PRIORITY_LOWEST;
 use crate::events::seqs::{PackedQueue, Page, Queued};
-use crate::types::{Op, TimeReset};
+use chronon_core::types::{Op, TimeReset};
 
 /// The packed counterparts of the group's maps. Those of the lanes are in `Flows`.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -35,14 +35,14 @@ pub(super) struct ColdDeliveries {
 
 /// Identifies a group and the successors that seeks give it. A number alone may belong to a later group.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Lineage {
     since: Op,
     number: u32,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum QueueKind {
     Resting,
     Again,
@@ -55,14 +55,14 @@ pub(in crate::events) enum QueueKind {
 
 /// A snapshot row.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum QueueRow {
     Lineage(Lineage),
     Page(QueueKind, Page),
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum QueueRowKey {
     Lineage,
     Page(QueueKind, Option<Queued>),

@@ -7,7 +7,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Lineage, QueueKind, backoff_alarm};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
 use crate::events::api::trail::DeliveryAttempt;
 use crate::events::api::values::DeadLetter;
@@ -16,11 +16,11 @@ use crate::events::group::flows::Place;
 use crate::events::group::{Backoff, Group, GroupKey, Unsettled};
 use crate::events::seqs::Queued;
 use crate::events::status::EventStatus;
-use crate::types::{TimeReset, Timestamp};
+use chronon_core::types::{TimeReset, Timestamp};
 
 /// One group's part of the row of a ready event.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct DeliveryRow {
     lineage: Lineage,
     /// The number of the group that wrote it. Its successors have higher ones.
@@ -29,7 +29,7 @@ pub(in crate::events) struct DeliveryRow {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 enum Fact {
     Waits(Wait),
     LostLeases(u32),
@@ -42,7 +42,7 @@ enum Fact {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 enum Wait {
     Backoff(Backoff),
     /// In `again` or in `held`. The packed queues tell which, because an event on disk can get its key.

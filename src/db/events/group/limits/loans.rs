@@ -13,15 +13,15 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::tasks::OwnLimit;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::Rate;
 use crate::events::api::portions::{Holding, LOANS_PAGE, Portion};
 use crate::events::group::Group;
 use crate::events::job_state::Lane;
-use crate::types::{u64_of, usize_of};
+use chronon_core::types::{u64_of, usize_of};
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Loan {
     portion: Portion,
     /// The round that has set the portion.

@@ -16,18 +16,18 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::{Group, GroupKey};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::jobs::{BURST, GroupLimits, Share};
 use crate::events::api::portions::Scope;
 use crate::events::group::Moment;
 use crate::events::job_state::Job;
-use crate::types::{Nanos, Op, Timestamp, u64_of};
+use chronon_core::types::{Nanos, Op, Timestamp, u64_of};
 use tasks::OwnLimit;
 
 /// The limits of a consumer group, and this partition's share of them.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Allowance {
     pub limits: GroupLimits,
     pub share: Share,
@@ -35,7 +35,7 @@ pub(in crate::events) struct Allowance {
 
 /// The recent grants under one rate.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Pace {
     /// The time at which they are paid off, at one for each interval.
     pub until: Timestamp,
@@ -47,7 +47,7 @@ pub(in crate::events) struct Pace {
 
 /// The paces that an earlier `flow_rate` has set, and that are still to be dropped.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct OutdatedPaces {
     from_flow: u64,
     /// The op that changed the rate.

@@ -8,7 +8,7 @@
 use alloc::vec::Vec;
 
 use super::{Allowance, Pace};
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
 use crate::events::api::jobs::{GroupLimits, Share};
 use crate::events::api::portions::{
@@ -18,7 +18,7 @@ use crate::events::group::{Group, GroupKey, Moment};
 
 /// The state of the rounds in which brokers move the portions.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Division {
     /// The last round. Only that round may raise a portion.
     pub(super) round: u64,

@@ -6,13 +6,13 @@
 
 use alloc::vec::Vec;
 
-use crate::collections::PersistentMap;
+use chronon_core::collections::PersistentMap;
 use crate::events::agenda::Agenda;
 use crate::events::api::jobs::{GroupLimits, Rate};
 use crate::events::group::flows::{Block, Blocker, Place};
 use crate::events::group::{Group, GroupKey};
 use crate::events::job_state::{Job, Lane, flow_hash, task_hash};
-use crate::types::Op;
+use chronon_core::types::Op;
 
 /// The limits of a group's flows and tasks, by the hashes of their names.
 pub(in crate::events::group) type NamedLimits = PersistentMap<u64, OwnLimit>;

@@ -20,8 +20,8 @@ use crate::events::group::{Endings, Group, GroupKey, STEPS_MAX};
 use crate::events::ids::Fate;
 use crate::events::job_state::Lanes;
 use crate::events::seqs::{PackedQueue, Queued};
-use crate::kernel::runs::{Needs, Row, RowBatch, RowKey};
-use crate::types::u64_of;
+use chronon_core::kernel::runs::{Needs, Row, RowBatch, RowKey};
+use chronon_core::types::u64_of;
 
 impl Partition {
     /// `ahead` is the window of retention.

@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use self::notes::NOTE_LANES;
 use self::rows::{Holder, ScheduledRow};
 use super::Partition;
-use crate::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::view::Payloads;
 use crate::events::backlog::Stage;
@@ -24,8 +24,8 @@ use crate::events::ids::{ColdIds, Fate};
 use crate::events::name::{NameHash, NameTag};
 use crate::events::references::ColdReferences;
 use crate::events::schedule::{Record, Slot};
-use crate::kernel::runs::{ColdTable, Needs, Row, RowBatch, RowKey, TablePart, TablePartKey};
-use crate::types::{Op, TimeReset, Timestamp};
+use chronon_core::kernel::runs::{ColdTable, Needs, Row, RowBatch, RowKey, TablePart, TablePartKey};
+use chronon_core::types::{Op, TimeReset, Timestamp};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct Cold {
@@ -39,7 +39,7 @@ pub(in crate::events) struct Cold {
 
 /// A snapshot row. A partition without runs has none.
 #[derive(Clone, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum ColdRow {
     Table(TablePart),
     Reference(u64, Payloads),
@@ -48,7 +48,7 @@ pub(in crate::events) enum ColdRow {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Ord, PartialOrd, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) enum ColdRowKey {
     Table(TablePartKey),
     Reference(u64),
@@ -57,7 +57,7 @@ pub(in crate::events) enum ColdRowKey {
 }
 
 #[derive(Clone, Debug, Encode, Decode)]
-#[bincode(crate = "crate::codec::wire")]
+#[bincode(crate = "chronon_core::codec::wire")]
 pub(in crate::events) struct Summary {
     scheduled: u64,
     names: u64,

@@ -5,9 +5,9 @@
 use core::ops::Bound;
 
 use super::{OWN_ROW, Partition};
-use crate::codec;
+use chronon_core::codec;
 use crate::events::job_state::Journal;
-use crate::kernel::runs::{Needs, Row, RowBatch, RowKey};
+use chronon_core::kernel::runs::{Needs, Row, RowBatch, RowKey};
 
 impl Partition {
     pub(super) fn list_notes(&self, lane: u8, after: Option<RowKey>, batch: &mut RowBatch) {

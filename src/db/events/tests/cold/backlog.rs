@@ -13,10 +13,10 @@ use crate::events::{
     Expires, GrantId, GroupOptions, Holder, KeptFrom, LogId, LogRead, MemberId, Mode, NewEvent,
     PartitionView, RecordBatch, SettleNotes, Settlement, Start, TopicConfig, snapshot,
 };
-use crate::kernel::runs::tests::twins::Twins;
-use crate::kernel::runs::{self, Tuning};
+use chronon_core::testing::Twins;
+use chronon_core::kernel::runs::{self, Tuning};
 use crate::model::{PartitionName, Retention};
-use crate::types::{Blob, Nanos, Op, Prng, Timestamp};
+use chronon_core::types::{Blob, Nanos, Op, Prng, Timestamp};
 
 struct Users {
     twins: Twins<Builtin>,

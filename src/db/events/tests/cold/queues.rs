@@ -16,9 +16,9 @@ use crate::events::{
     EventsView, Expires, FieldTable, GrantId, GroupOptions, JobOptions, Mode, NewEvent, OptionalFields,
     Start, TASK_KEY, TopicConfig, snapshot,
 };
-use crate::kernel::runs::tests::twins::Twins;
+use chronon_core::testing::Twins;
 use crate::model::Retention;
-use crate::types::{Nanos, Prng};
+use chronon_core::types::{Nanos, Prng};
 
 struct Workers {
     twins: Twins<Builtin>,

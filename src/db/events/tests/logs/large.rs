@@ -12,9 +12,9 @@ use crate::events::{
     EventsCommand, EventsQuery, EventsView, KeptFrom, LogRead, Mode, RecordBatch, StablePage, TopicConfig,
     snapshot,
 };
-use crate::kernel::runs::tests::twins::Twins;
+use chronon_core::testing::Twins;
 use crate::model::Retention;
-use crate::types::{Nanos, Timestamp};
+use chronon_core::types::{Nanos, Timestamp};
 
 const MINUTE_MS: u64 = 60_000;
 

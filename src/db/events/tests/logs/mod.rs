@@ -13,9 +13,9 @@ use crate::events::{
     MemberId, Mode, ProducerSequence, Published, RecordBatch, Refusal, StagedAck, StagedPart, TopicConfig,
     snapshot,
 };
-use crate::kernel::Cursor;
+use chronon_core::kernel::Cursor;
 use crate::model::{NUMBERS_SKIPPED, PartitionName, Retention};
-use crate::types::Nanos;
+use chronon_core::types::Nanos;
 
 fn log() -> LogId {
     LogId { topic: "t".into(), id: 1 }

@@ -1,6 +1,6 @@
 //! `AccessService`: enables access control, and manages identities, tokens and the JWT issuer.
 
-use chronon_core::catalog::access::{
+use chronon_db::catalog::access::{
     Action, Allotment, Identity, JwtIssuer, Pattern, Quota, Right, Token, TokenId,
 };
 use chronon_core::types::{Hash, Timestamp};

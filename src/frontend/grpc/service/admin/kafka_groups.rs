@@ -1,6 +1,6 @@
 //! `KafkaGroupService`: shows and deletes the consumer groups of Kafka clients.
 
-use chronon_core::coordinator::CoordinatorError;
+use chronon_db::coordinator::CoordinatorError;
 use tonic::{Request, Response, Status};
 
 use crate::grpc::pages::Pager;

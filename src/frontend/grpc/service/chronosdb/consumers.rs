@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::events::{GroupChange, GroupOptions, GroupView, Start};
+use chronon_db::events::{GroupChange, GroupOptions, GroupView, Start};
 use tonic::{Request, Response, Status};
 
 use crate::grpc::pages::Pager;

@@ -1,6 +1,6 @@
 //! ChronosDB's `PartitionService`: partition, scheduler and WAL status, retention and splits.
 
-use chronon_core::catalog::PARTITIONS_MAX;
+use chronon_db::catalog::PARTITIONS_MAX;
 use chronon_core::types::Nanos;
 use tonic::{Request, Response, Status};
 

@@ -3,7 +3,7 @@
 //! A refusal in a response comes from a partition, which then prevents the commit. An invalid request
 //! reaches no partition, so it fails as a whole, with a gRPC status.
 
-use chronon_core::events::{EventData, Settled};
+use chronon_db::events::{EventData, Settled};
 use tonic::{Request, Response, Status};
 
 use crate::grpc::service::{Api, status};

@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use chronon_core::events::{Published, Refusal};
+use chronon_db::events::{Published, Refusal};
 use tonic::{Request, Response, Status};
 
 use crate::grpc::pages::Pager;

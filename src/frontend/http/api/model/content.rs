@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use chronon_core::events::{Due, EventData, EventName};
+use chronon_db::events::{Due, EventData, EventName};
 use chronon_core::types::Blob;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};

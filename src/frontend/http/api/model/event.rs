@@ -1,6 +1,6 @@
 //! Events, their states and their receipts, as responses show them.
 
-use chronon_core::events::{DeliveryState, EventStatus, Expires, Published, Refusal};
+use chronon_db::events::{DeliveryState, EventStatus, Expires, Published, Refusal};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -258,7 +258,7 @@ impl<'de> Deserialize<'de> for State {
 #[cfg(test)]
 mod tests {
     use super::refused;
-    use chronon_core::events::Refusal;
+    use chronon_db::events::Refusal;
 
     #[test]
     fn an_id_in_a_transaction_is_a_conflict_and_not_a_full_topic() {

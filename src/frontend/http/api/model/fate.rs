@@ -1,6 +1,6 @@
 //! The history of an event: its state, its deliveries and their attempts.
 
-use chronon_core::events::{ATTEMPT_REASON_BYTES_MAX, DeliveryAttempt, EventState, EventTrail, FateReport};
+use chronon_db::events::{ATTEMPT_REASON_BYTES_MAX, DeliveryAttempt, EventState, EventTrail, FateReport};
 use serde::Serialize;
 
 use super::event::{DeliveryStatus, State};

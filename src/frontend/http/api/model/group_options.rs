@@ -1,6 +1,6 @@
 //! The options of a consumer group, and positions in a topic.
 
-use chronon_core::events::{Mode, Start};
+use chronon_db::events::{Mode, Start};
 use serde::Deserialize;
 
 use super::content::Meta;

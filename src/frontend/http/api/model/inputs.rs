@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::events::EventData;
+use chronon_db::events::EventData;
 use serde::{Deserialize, Deserializer};
 
 use super::content::{Content, Meta, Raw, present, text_or_number};

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::times::{Span, nanos, span_text};
 use crate::http::api::problem::Problem;
 use chronon_broker::api::{GroupLimits, JobOptions, NamedLimit, Rate};
-use chronon_core::events;
+use chronon_db::events;
 use chronon_core::types::Nanos;
 
 /// The fields of a request that give an event's options.

@@ -1,6 +1,6 @@
 //! The rule and the options of a recurring schedule.
 
-use chronon_core::events::Expires;
+use chronon_db::events::Expires;
 use chronon_text::TimeZone;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use chronon_core::catalog::access::{self, Allotment, JwtIssuer, Pattern, TokenId};
+use chronon_db::catalog::access::{self, Allotment, JwtIssuer, Pattern, TokenId};
 use chronon_core::types::Hash;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! Hands events to consumers, by a long poll or a stream.
 
-use chronon_core::events::{CLAIM_MAX, CREDITS_MAX};
+use chronon_db::events::{CLAIM_MAX, CREDITS_MAX};
 use chronon_core::types::Timestamp;
 use serde::{Deserialize, Serialize};
 

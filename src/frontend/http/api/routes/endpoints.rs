@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::catalog;
+use chronon_db::catalog;
 use serde::{Deserialize, Serialize};
 
 use crate::http::api::context::Context;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::events::{EventName, EventStatus};
+use chronon_db::events::{EventName, EventStatus};
 use serde::{Deserialize, Serialize};
 
 use crate::http::api::context::Context;

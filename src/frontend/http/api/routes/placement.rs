@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::placement::Change;
+use chronon_db::placement::Change;
 use chronon_core::types::{Nanos, NodeId};
 use serde::{Deserialize, Serialize};
 

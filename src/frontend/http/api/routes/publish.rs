@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use chronon_core::events::{EventData, TASK_KEY};
+use chronon_db::events::{EventData, TASK_KEY};
 use serde::{Deserialize, Serialize};
 
 use crate::http::api::context::Context;

@@ -1,6 +1,6 @@
 //! Sets, lists, pauses, triggers, backfills and deletes recurring schedules.
 
-use chronon_core::events::{EventData, Expires, Rule};
+use chronon_db::events::{EventData, Expires, Rule};
 use chronon_text::format_span_ms;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronon_core::events::{Disposition, Settled, Settlement, WHY_BYTES_MAX};
+use chronon_db::events::{Disposition, Settled, Settlement, WHY_BYTES_MAX};
 use chronon_core::types::{Blob, Nanos};
 use serde::{Deserialize, Serialize};
 

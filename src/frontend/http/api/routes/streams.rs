@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::UNIX_EPOCH;
 
-use chronon_core::events::{KeptFrom, Start};
+use chronon_db::events::{KeptFrom, Start};
 use chronon_core::types::Timestamp;
 use serde::Deserialize;
 

@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
-use chronon_core::events::{PartitionView, TopicConfig};
-use chronon_core::model::Retention;
+use chronon_db::events::{PartitionView, TopicConfig};
+use chronon_db::model::Retention;
 use chronon_core::types::Protocol;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! Shows and deletes the consumer groups of Kafka clients.
 
-use chronon_core::coordinator::CoordinatorError;
+use chronon_db::coordinator::CoordinatorError;
 use serde::Serialize;
 
 use crate::http::api::context::Context;

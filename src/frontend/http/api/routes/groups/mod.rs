@@ -5,8 +5,8 @@ pub(super) mod tasks;
 
 use std::collections::BTreeMap;
 
-use chronon_core::catalog::ENDPOINT_GROUP_PREFIX;
-use chronon_core::events::{GroupChange, GroupView, Mode, Start};
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_db::events::{GroupChange, GroupView, Mode, Start};
 use serde::{Deserialize, Serialize};
 
 use crate::http::api::context::Context;
