@@ -25,6 +25,7 @@ WORKSPACE=(--locked --workspace --features 'chronon/real-faults,chronon/unit-tes
 # Each codegen unit optimizes its own copy of inlined functions, so more units than cores are waste.
 if [ "$CARGO_INCREMENTAL" = 0 ]; then
   WORKSPACE+=("--config=profile.dev.package.chronon-core.codegen-units=$(((CORES + 1) / 2))")
+  WORKSPACE+=("--config=profile.dev.package.chronon-db.codegen-units=$(((CORES + 1) / 2))")
   WORKSPACE+=("--config=profile.dev.package.chronon-sim.codegen-units=$CORES")
   WORKSPACE+=("--config=profile.dev.package.chronon-testbed.codegen-units=$CORES")
 fi
@@ -34,8 +35,8 @@ if clippy-driver --version &>/dev/null; then
 fi
 # The examples of the releases need only their types checked.
 readonly PRODUCT=("${LINTING[@]}" --exclude 'released-examples*')
-# The unit tests of these three are inside their libraries, and `tests/units.rs` runs them.
-readonly TESTS=(--exclude chronon-core --exclude chronon-sim --exclude chronon-testbed --tests)
+# The unit tests of these four are inside their libraries, and `tests/units.rs` runs them.
+readonly TESTS=(--exclude chronon-core --exclude chronon-db --exclude chronon-sim --exclude chronon-testbed --tests)
 
 step_format() {
   require_component fmt rustfmt
@@ -53,8 +54,8 @@ step_locks() {
 step_quick() {
   require_component clippy clippy
   unset CARGO_INCREMENTAL CARGO_PROFILE_DEV_DEBUG
-  cargo clippy -q -p chronon-core -p chronon-sim -p chronon-testbed --all-targets -- -D warnings
-  without_long_tests cargo test -q --no-fail-fast -p chronon-core -p chronon-sim -p chronon-testbed --lib
+  cargo clippy -q -p chronon-core -p chronon-db -p chronon-sim -p chronon-testbed --all-targets -- -D warnings
+  without_long_tests cargo test -q --no-fail-fast -p chronon-core -p chronon-db -p chronon-sim -p chronon-testbed --lib
 }
 
 step_build() {

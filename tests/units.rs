@@ -1,4 +1,4 @@
-//! Runs the unit tests that the feature `unit-tests` compiles into the core, simulator and testbed.
+//! Runs the unit tests that the feature `unit-tests` compiles into the core, database, simulator and testbed.
 
 use std::panic;
 
@@ -21,7 +21,7 @@ fn main() {
         });
     }
     tests.sort_by_key(|test| test.path);
-    for library in ["chronon_core::", "chronon_sim::", "chronon_testbed::"] {
+    for library in ["chronon_core::", "chronon_db::", "chronon_sim::", "chronon_testbed::"] {
         assert!(tests.iter().any(|test| test.path.starts_with(library)), "no test of {library} is linked");
     }
     let trials = tests.into_iter().map(|test| Trial::test(test.path, move || run(&test)));

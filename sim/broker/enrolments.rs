@@ -1,8 +1,8 @@
 //! The oracle for nodes that enrol, take the place of others and change their addresses.
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_db::placement::{Map, NodeState};
 use chronon_core::types::NodeId;
+use chronon_db::placement::{Map, NodeState};
 
 use super::history::Findings;
 use super::names;

@@ -2,8 +2,8 @@
 
 use chronon_broker::api::Delivered;
 use chronon_broker::io::Post;
-use chronon_db::events::{Disposition, Settlement};
 use chronon_core::types::{GroupId, Op};
+use chronon_db::events::{Disposition, Settlement};
 
 pub(super) fn settlement(delivered: &Delivered, disposition: Disposition) -> Settlement {
     let delivery = &delivered.delivery;

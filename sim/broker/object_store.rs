@@ -10,9 +10,9 @@ use bytes::Bytes;
 use chronon_broker::format::history::object_key;
 use chronon_broker::io::{HistorySettings, ObjectRequest};
 use chronon_core::collections::PersistentMap;
-use chronon_db::events::{EventsCommand, HistoryCommand, HistoryObject};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Blob, Entry, EntryKind, GroupId, GroupInit, Op};
+use chronon_db::events::{EventsCommand, HistoryCommand, HistoryObject};
 
 use super::history::Findings;
 use super::tuning;

@@ -3,12 +3,12 @@
 //! The core lists up to 1,000 rows at once, which few runs have. Its callers must ask until a page is empty or
 //! says that it is the last, so a shorter page is a valid answer too.
 
+use chronon_core::codec;
+use chronon_core::types::Blob;
 use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_db::catalog::access::AccessQuery;
-use chronon_core::codec;
 use chronon_db::coordinator::{Coordinated, CoordinatorAnswer, CoordinatorQuery};
 use chronon_db::events::{EventsQuery, EventsView};
-use chronon_core::types::Blob;
 
 /// The state that a query lists. Its answer does not always show that.
 #[derive(Clone, Copy)]

@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use chronon_db::builtin::{Builtin, BuiltinState};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::Executor;
 use chronon_core::node::{GroupStatus, Role};
-use chronon_db::placement::{Map, MapQuery, MapView, NodeState, Usage};
 use chronon_core::types::{
     Entry, Epoch, GroupId, GroupInit, Membership, NODE_REPLICAS_MAX, NoMarks, NodeId, Protocol,
 };
+use chronon_db::builtin::{Builtin, BuiltinState};
+use chronon_db::placement::{Map, MapQuery, MapView, NodeState, Usage};
 
 use super::enrolments::Enrolments;
 use super::history::Findings;

@@ -3,8 +3,8 @@
 use chronon_broker::io::{Effect, Input, NodeReply, NodeRequest, RequestId};
 use chronon_broker::report::Report;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::placement::PlacementCommand;
 use chronon_core::types::NodeId;
+use chronon_db::placement::PlacementCommand;
 
 use super::history::Findings;
 

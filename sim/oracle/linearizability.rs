@@ -12,7 +12,6 @@ use std::collections::hash_map::DefaultHasher;
 use std::hash::{BuildHasherDefault, Hash};
 
 use bytes::Bytes;
-use chronon_db::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::demos::bank::{BankAnswer, BankCommand, BankError};
@@ -20,6 +19,7 @@ use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::kernel::{Command, Outcome};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupInit, Op};
+use chronon_db::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 
 use super::storage::shadow::Broken;
 use crate::checker::{

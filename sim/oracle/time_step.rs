@@ -1,7 +1,7 @@
 //! A step back of a log's time, as the reference models follow it.
 
-use chronon_db::events::DeliveryState;
 use chronon_core::types::Timestamp;
+use chronon_db::events::DeliveryState;
 
 /// The timestamps of two consecutive entries, in nanoseconds.
 #[derive(Clone, Copy, Debug)]

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_db::placement::Settings;
 use chronon_core::types::{NODE_REPLICAS_MAX, VOTERS_MAX};
+use chronon_db::placement::Settings;
 
 use super::error::Located;
 use super::fault_scope::FaultScope;

@@ -2,13 +2,13 @@
 //! second schema, and creates more dead letters than a group retains.
 
 use bytes::Bytes;
-use chronon_db::builtin::Builtin;
 use chronon_core::codec;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::kernel::{
     ApplyContext, ChrApplication as _, Event, Retry, Schema, SideEffect, SideEffectOutcome, WORKER_PREFIX,
 };
 use chronon_core::types::{Blob, Nanos, Timestamp};
+use chronon_db::builtin::Builtin;
 
 use crate::config::Setup;
 use crate::env::sink::REFUSES;

@@ -6,7 +6,6 @@ mod fragile;
 mod tests;
 
 use bytes::Bytes;
-use chronon_db::builtin::{Builtin, BuiltinError, BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_core::codec;
 use chronon_core::kernel::runs::{Needs, Tiered, Upcoming};
 use chronon_core::kernel::{
@@ -15,6 +14,7 @@ use chronon_core::kernel::{
 };
 use chronon_core::types::slices::{ExcerptRequest, Slicer};
 use chronon_core::types::{Blob, GroupInit, Op, TimeReset, Timestamp};
+use chronon_db::builtin::{Builtin, BuiltinError, BuiltinQuery, BuiltinState, BuiltinView};
 
 use crate::config::Setup;
 use crate::random::Draw;

@@ -6,8 +6,8 @@
 use std::fmt::Debug;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::EventsCommand;
 use chronon_core::kernel::Schema;
+use chronon_db::events::EventsCommand;
 
 use super::{StandardWorkload, simulation};
 use crate::config::{Feature, KAFKA, NODE_CHANGES, PLACED, Setup};

@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 
-use chronon_db::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::GroupId;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_db::events::{EventName, EventsAnswer, EventsCommand, EventsQuery, NewEvent, Published};
 use chronon_db::model::PartitionName;
-use chronon_core::types::GroupId;
 
 use super::Asking;
 use super::events::EventClients;

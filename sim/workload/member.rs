@@ -1,8 +1,8 @@
 //! A simulated consumer group member: tracks its deliveries and decides how to settle them.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{Deliveries, Disposition, GrantId, Settlement};
 use chronon_core::types::Nanos;
+use chronon_db::events::{Deliveries, Disposition, GrantId, Settlement};
 
 use crate::random::Draw;
 

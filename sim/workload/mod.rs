@@ -41,19 +41,19 @@ pub(crate) mod variants;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronon_db::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView, KINDS};
-use chronon_db::catalog::{CatalogCommand, CatalogQuery, Endpoint, Topic};
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::demos::bank::{BankAnswer, BankCommand};
 use chronon_core::demos::post::{Letter, PostAnswer, PostCommand};
 use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
-use chronon_db::events::TopicConfig;
 use chronon_core::kernel::{
     ChrApplication, Outcome, QueryContext, Retry, SideEffect, SideEffectId, WORKER_PREFIX,
 };
-use chronon_db::model::EndpointSecrets;
 use chronon_core::types::{Blob, GroupId, GroupInit, Nanos, Op};
+use chronon_db::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView, KINDS};
+use chronon_db::catalog::{CatalogCommand, CatalogQuery, Endpoint, Topic};
+use chronon_db::events::TopicConfig;
+use chronon_db::model::EndpointSecrets;
 
 use crate::config::{LONG_COMMAND_BYTES, Setup};
 use crate::env::sink::REFUSES;

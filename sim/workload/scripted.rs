@@ -1,13 +1,13 @@
 //! A built-in application that is driven entry by entry, without a cluster.
 
 use bytes::Bytes;
-use chronon_db::builtin::Builtin;
 use chronon_core::codec;
 use chronon_core::kernel::{Batch, Command, Executor, Outcome, Schema};
 use chronon_core::types::{
     Archiving, Blob, ClientId, ClusterId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, NoMarks, NodeId,
     RequestNumber, SessionId, Timestamp, View,
 };
+use chronon_db::builtin::Builtin;
 
 /// The executor of one group, with one registered client.
 pub(crate) struct Scripted {

@@ -1,11 +1,11 @@
 //! The richer variants of event commands, and their reduction to the elementary commands that the models follow.
 
+use chronon_core::types::Op;
 use chronon_db::events::{
     Declaration, Disposition, EventStatus, EventsAnswer, EventsCommand, InheritedGroup, PastEnd, Published,
     Succession,
 };
 use chronon_db::model::PartitionName;
-use chronon_core::types::Op;
 
 use crate::random::Draw;
 

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use chronon_core::types::{Monotonic, Now};
 use chronon_db::catalog::access::AccessState;
 use chronon_db::placement::Map;
-use chronon_core::types::{Monotonic, Now};
 
 use crate::access::{Guard, Lapsed, Reserve, Viewer, check_monitor};
 use crate::api::{CallId, Credential, Item, Refused, Request, Response};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::node::{AdminOp, AdminRequest, Answer, Role};
-use chronon_db::placement::Usage;
 use chronon_core::types::{GroupId, NodeId};
+use chronon_db::placement::Usage;
 use chronon_status::GroupReport;
 
 use crate::api::{ClusterState, Refused};

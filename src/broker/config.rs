@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::sorted::Order as _;
-use chronon_db::events::TopicConfig;
 use chronon_core::types::{Archiving, GroupId, GroupInit, Hash, NodeId};
+use chronon_db::events::TopicConfig;
 
 /// The configuration of one broker. It does not change while the broker runs.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::node::{About, Freshness, Query, QueryAnswer};
-use chronon_db::placement::{Change, MapQuery, MapView, PlacementCommand, PlacementError};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::placement::{Change, MapQuery, MapView, PlacementCommand, PlacementError};
 use chronon_status::StatusReport;
 use chronon_status::placement::PlacementReport;
 

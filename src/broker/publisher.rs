@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{EventData, PackedEvents};
 use chronon_core::types::GroupId;
+use chronon_db::events::{EventData, PackedEvents};
 
 use crate::api::{
     CallId, KnownTopic, Partition, Publish, PublishBatch, Receipt, Refused, Response, TopicRun, WhenFull,
@@ -488,9 +488,9 @@ const CALL_BYTES: usize = 256;
 
 #[cfg(test)]
 mod tests {
+    use chronon_core::types::{Blob, ClusterId, GroupInit, NodeId};
     use chronon_db::catalog::{Layout, Topic};
     use chronon_db::events::{Due, EventName, TopicConfig};
-    use chronon_core::types::{Blob, ClusterId, GroupInit, NodeId};
 
     use super::{CallId, EventData, GroupId, Owner, Publisher, Refused, Shared, Single, Waiter};
     use crate::config::{Config, TopicPolicy};

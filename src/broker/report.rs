@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::catalog::access::TokenId;
 use chronon_core::codec::wire::EncodeDerive as Encode;
-use chronon_db::events::{HistoryCommand, PartitionView, Published, Workload};
 use chronon_core::kernel::Schema;
+use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
+use chronon_db::catalog::access::TokenId;
+use chronon_db::events::{HistoryCommand, PartitionView, Published, Workload};
 use chronon_db::model::PartitionName;
 use chronon_db::placement::PlacementCommand;
-use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
 use chronon_status::EndpointReport;
 
 use crate::api::{Partition, Refused};

@@ -4,11 +4,11 @@ use std::fmt::Write as _;
 
 use anyhow::anyhow;
 use chronon_client::ClientError;
-use chronon_db::catalog::{CatalogCommand, Endpoint, TopicChange};
 use chronon_core::codec;
 use chronon_core::engine::{At, LookupResult};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, GroupId, Op, Timestamp};
+use chronon_db::catalog::{CatalogCommand, Endpoint, TopicChange};
 use chronon_text::{Time, escape_line};
 use clap::Args;
 use serde_json::{Value, json};

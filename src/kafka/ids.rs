@@ -4,8 +4,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronon_broker::api::KnownTopic;
-use chronon_db::coordinator::TopicPartition;
 use chronon_core::types::{ClusterId, Hash, NodeId};
+use chronon_db::coordinator::TopicPartition;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;

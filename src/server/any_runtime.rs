@@ -5,8 +5,8 @@
 
 use std::num::NonZeroU64;
 
-use chronon_db::builtin::Builtin;
 use chronon_core::kernel::ChrApplication;
+use chronon_db::builtin::Builtin;
 
 use crate::disk::DataDirectory;
 use crate::metrics::DriverMetrics;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronon_core::codec::wire::EncodeDerive as Encode;
 use chronon_core::node::Role;
-use chronon_db::placement::{Controller, Map, MapView, Members, Move, NodeState, Observation, Usage, plan};
 use chronon_core::types::{Epoch, GroupId, NodeId};
+use chronon_db::placement::{Controller, Map, MapView, Members, Move, NodeState, Observation, Usage, plan};
 use serde::Serialize;
 
 use crate::{GroupReport, StatusReport};

@@ -15,13 +15,13 @@ use std::fs;
 use std::path::Path;
 
 use bytes::Bytes;
-use chronon_db::builtin::Builtin;
 use chronon_core::codec;
 use chronon_core::kernel::{ChrApplication, Executor, Schema};
 use chronon_core::types::{
     Archiving, ClusterId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, Hash, NoMarks, NodeId, Op,
     Timestamp, View,
 };
+use chronon_db::builtin::Builtin;
 
 use crate::programs::Release;
 

@@ -9,34 +9,35 @@ use std::process::Command;
 use crate::sources::{all_files, crate_folders, is_rust, read, relative, root};
 
 /// Each crate, without its `chronon-` prefix, and the crates that it may depend on directly.
-const CRATES: [(&str, &[&str]); 18] = [
+const CRATES: [(&str, &[&str]); 19] = [
     ("core", &[]),
+    ("db", &["core"]),
     ("text", &[]),
     ("commit", &[]),
     ("units", &[]),
     ("app", &["core"]),
     ("testbed", &["text"]),
-    ("sim", &["core", "app", "text", "commit", "status", "broker", "testbed"]),
-    ("status", &["core"]),
-    ("broker", &["core", "text", "status"]),
-    ("wire", &["core", "text", "status"]),
-    ("client", &["core", "text", "wire"]),
-    ("server", &["core", "text", "wire", "broker"]),
-    ("frontend", &["core", "text", "wire", "server", "broker"]),
-    ("kafka", &["core", "server", "broker", "frontend"]),
+    ("sim", &["core", "db", "app", "text", "commit", "status", "broker", "testbed"]),
+    ("status", &["core", "db"]),
+    ("broker", &["core", "db", "text", "status"]),
+    ("wire", &["core", "db", "text", "status"]),
+    ("client", &["core", "db", "text", "wire"]),
+    ("server", &["core", "db", "text", "wire", "broker"]),
+    ("frontend", &["core", "db", "text", "wire", "server", "broker"]),
+    ("kafka", &["core", "db", "server", "broker", "frontend"]),
     // Only its tests use the testbed.
     ("raft", &["core", "wire", "server", "frontend", "testbed"]),
-    ("lab", &["core", "text", "wire", "client", "server"]),
-    ("cli", &["core", "text", "wire", "client", "server", "broker", "frontend", "kafka", "lab"]),
+    ("lab", &["core", "db", "text", "wire", "client", "server"]),
+    ("cli", &["core", "db", "text", "wire", "client", "server", "broker", "frontend", "kafka", "lab"]),
     (
         "chronon",
         &["core", "app", "text", "wire", "client", "server", "frontend", "lab", "cli", "commit", "raft"],
     ),
 ];
 
-/// The packages that the core may link, directly or indirectly, grouped by the package that needs
+/// The packages that the core and the database may link, directly or indirectly, grouped by the package that needs
 /// them.
-const CORE_MAY_LINK: [&str; 24] = [
+const CORE_MAY_LINK: [&str; 25] = [
     // Direct dependencies.
     "bincode",
     "blake3",
@@ -66,8 +67,9 @@ const CORE_MAY_LINK: [&str; 24] = [
     "syn",
     "thiserror-impl",
     "unicode-ident",
-    // The core.
+    // The two crates.
     "chronon-core",
+    "chronon-db",
 ];
 
 /// The further packages that the core's build may run.
@@ -119,22 +121,22 @@ fn the_client_does_not_link_the_server_even_indirectly() {
 }
 
 #[test]
-fn the_core_links_only_listed_packages() {
+fn the_pure_crates_link_only_listed_packages() {
     let allowed = BTreeSet::from(CORE_MAY_LINK);
-    assert_eq!(beyond(&tree("chronon-core", "normal"), &allowed), Vec::<String>::new());
+    assert_eq!(beyond(&tree("chronon-db", "normal"), &allowed), Vec::<String>::new());
 }
 
 #[test]
-fn the_core_links_every_listed_package() {
-    let linked = tree("chronon-core", "normal");
+fn the_pure_crates_link_every_listed_package() {
+    let linked = tree("chronon-db", "normal");
     let stale: Vec<&str> = CORE_MAY_LINK.into_iter().filter(|name| !linked.contains(*name)).collect();
     assert_eq!(stale, Vec::<&str>::new(), "take these off the list");
 }
 
 #[test]
-fn the_core_is_built_only_with_listed_packages() {
+fn the_pure_crates_are_built_only_with_listed_packages() {
     let allowed = CORE_MAY_LINK.into_iter().chain(CORE_MAY_BUILD_WITH).collect();
-    assert_eq!(beyond(&tree("chronon-core", "normal,build"), &allowed), Vec::<String>::new());
+    assert_eq!(beyond(&tree("chronon-db", "normal,build"), &allowed), Vec::<String>::new());
 }
 
 #[test]
@@ -142,7 +144,7 @@ fn the_simulator_needs_neither_the_server_nor_a_runtime() {
     let linked = tree("chronon-sim", "normal,build,dev");
     assert_eq!(
         Vec::from_iter(own_crates(&linked)),
-        ["app", "broker", "commit", "core", "sim", "status", "testbed", "text"]
+        ["app", "broker", "commit", "core", "db", "sim", "status", "testbed", "text"]
     );
     let found: Vec<&str> = RUNTIMES.into_iter().filter(|name| linked.contains(*name)).collect();
     assert_eq!(found, Vec::<&str>::new());
@@ -194,12 +196,11 @@ fn a_planted_dependency_is_caught() {
     assert_eq!(beyond(&planted, &allowed), ["serde_derive", "tokio"]);
 }
 
-/// Returns the core's public enums with a name such as `LogCommand`, except those of the demos.
+/// Returns the database's public enums with a name such as `EventsCommand`.
 fn command_types() -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    for path in rust_files("src/core").iter().filter(|path| !path.starts_with(root().join("src/core/demos")))
-    {
-        let source = read(path);
+    for path in rust_files("src/db") {
+        let source = read(&path);
         let enums = source
             .lines()
             .filter_map(|line| line.trim_start().strip_prefix("pub enum ")?.split([' ', '<']).next());
@@ -235,7 +236,7 @@ fn tree(package: &str, edges: &str) -> BTreeSet<String> {
 fn cargo_tree(package: &str, options: &[&str]) -> BTreeSet<String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     // The only further dependencies of these are those of `unit-tests`, which no shipped build has.
-    let has_unit_tests = ["chronon-core", "chronon-sim", "chronon-testbed"].contains(&package);
+    let has_unit_tests = ["chronon-core", "chronon-db", "chronon-sim", "chronon-testbed"].contains(&package);
     let output = Command::new(cargo)
         .current_dir(root())
         .args(["tree", "--locked", "--prefix", "none", "-p", package])

@@ -1,4 +1,4 @@
-//! The layers of the core: a top-level module imports only from strictly lower layers.
+//! The layers of the core and of the database: a top-level module imports only from strictly lower layers.
 //!
 //! Every `crate::` path counts, and so does every `super::` path that leaves its top-level module.
 //! The names of macros are exempt. So is test code: the node's tests need an application, and only
@@ -9,44 +9,47 @@ use std::collections::BTreeSet;
 use crate::module::{Kind, Mention, SourceFile};
 use crate::sources::product_files;
 
-/// The top-level modules of the core and their layers.
-const LAYERS: [(&str, u8); 16] = [
+/// The top-level modules of the core and of the database, and their layers.
+const LAYERS: [(&str, u8); 17] = [
     ("codec", 0),
     ("collections", 0),
-    ("model", 1),
-    ("format", 2),
     ("types", 2),
     ("engine", 3),
     ("consensus", 4),
     ("kernel", 5),
-    ("coordinator", 6),
     ("demos", 6),
-    ("events", 6),
-    ("placement", 6),
-    ("catalog", 7),
-    ("builtin", 8),
-    ("node", 8),
-    ("session", 9),
+    ("node", 7),
+    ("session", 8),
+    ("testing", 8),
+    ("model", 9),
+    ("format", 10),
+    ("coordinator", 11),
+    ("events", 11),
+    ("placement", 11),
+    ("catalog", 12),
+    ("builtin", 13),
 ];
 
 /// Imports that the layers would allow but the design does not: the node must run any application.
-const BANNED: [(&str, &str); 3] = [("node", "catalog"), ("node", "demos"), ("node", "events")];
+const BANNED: [(&str, &str); 1] = [("node", "demos")];
 
-const CORE: &str = "src/core";
+fn files() -> Vec<SourceFile> {
+    ["src/core", "src/db"].into_iter().flat_map(product_files).collect()
+}
 
 #[test]
 fn every_module_imports_only_from_lower_layers() {
-    assert_eq!(layer_violations(&product_files(CORE)), Vec::<String>::new());
+    assert_eq!(layer_violations(&files()), Vec::<String>::new());
 }
 
 #[test]
 fn only_tests_use_std() {
-    assert_eq!(std_violations(&product_files(CORE)), Vec::<String>::new());
+    assert_eq!(std_violations(&files()), Vec::<String>::new());
 }
 
 #[test]
 fn the_table_lists_exactly_the_modules_that_exist() {
-    let files = product_files(CORE);
+    let files = files();
     let modules: BTreeSet<&str> = files
         .iter()
         .filter_map(|file| Some(file.module.first()?.as_str()))
@@ -75,7 +78,7 @@ fn layer_violations(files: &[SourceFile]) -> Vec<String> {
 
 /// Returns the rule that a path breaks, if any.
 fn violation(mention: &Mention) -> Option<String> {
-    if mention.segments[0] == "chronon_core" || mention.target().is_some_and(|target| target.is_empty()) {
+    if mention.target().is_some_and(|target| target.is_empty()) {
         return Some("another name for the crate would hide paths from this test".to_owned());
     }
     // The crate's root only declares and re-exports modules.
@@ -166,7 +169,6 @@ mod planted {
             "use crate::Node;",
             "use crate as c;",
             "extern crate self as c;",
-            "use chronon_core::node::Node;",
             "const C: char = '\"'; use crate::node::Node; const D: char = '\"';",
             "const C: &str = r#\"\"\"#; use crate::node::Node;",
             "fn f() { assert!(matches!(x, [Some(crate::node::Input::Timeout)])); }",

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::EventsCommand;
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, NodeId};
+use chronon_db::events::EventsCommand;
 use serde::Deserialize;
 
 use super::super::history::Findings;

@@ -29,8 +29,8 @@ use chronon_broker::api::{CallId, ChangePlacement, Item, Refused, Request, Respo
 use chronon_broker::config::Config;
 use chronon_broker::io::{Input, NodeRequest, Post};
 use chronon_broker::report::Report;
-use chronon_db::placement::Change;
 use chronon_core::types::{Entry, GroupId, GroupInit, NodeId};
+use chronon_db::placement::Change;
 
 use super::history::Findings;
 use super::host::Host;

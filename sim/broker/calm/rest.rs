@@ -3,12 +3,12 @@
 //! Leases, retention and compaction take a while to end, so the oracle waits for one quiet period. That period
 //! may hold a few timers, and the renewals by which endpoints stay members of their consumer groups.
 
-use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::EventsCommand;
 use chronon_core::kernel::commands;
-use chronon_db::model::PartitionName;
 use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NodeId};
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
+use chronon_db::events::EventsCommand;
+use chronon_db::model::PartitionName;
 
 use super::super::history::Findings;
 use crate::time::{SECOND, WorldTime};

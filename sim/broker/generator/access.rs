@@ -7,11 +7,11 @@ use chronon_broker::api::{
     DisableAccess, EnableAccess, GetJwtIssuer, GetScramKeys, KeySource, ListIdentities, ListTokens,
     RevokeToken, SetIdentity, SetJwtIssuer, SetScramKeys, WatchCredential,
 };
+use chronon_core::types::{Hash, Nanos};
 use chronon_db::catalog::access::{
     AccessCommand, AccessState, Action, Allotment, Identity, JwtAlgorithm, JwtIssuer, JwtKey, Pattern, Quota,
     Right, SavedAccess, TokenId,
 };
-use chronon_core::types::{Hash, Nanos};
 
 use super::super::model::Window;
 use super::super::names::{MIX_PREFIX, admin_token};

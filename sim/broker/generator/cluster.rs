@@ -10,10 +10,10 @@ use chronon_broker::api::{
     DescribePlacement, GetClock, KafkaRecord, NodeChange, Restore, RestoreProgress, SavedAck, TokenMark,
     TransactionRecord, TransferLeader,
 };
+use chronon_core::types::{NodeId, Protocol};
 use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_db::events::{EventData, Mode};
 use chronon_db::placement::Change;
-use chronon_core::types::{NodeId, Protocol};
 
 use super::super::names::{MIX_PREFIX, MIX_TOPICS, NEVER_MS};
 use super::access;

@@ -8,8 +8,8 @@ use chronon_broker::api::{
     ListPrepared, PauseGroup, RedriveMatching, Resolution, ResolveDead, SeekGroup, SetCredits, Settle, Stage,
     StopSubscription, Subscribe, SubscribeTopics, Transact, TransactionEnd,
 };
-use chronon_db::events::{Disposition, GroupChange, Mode, Start};
 use chronon_core::types::Nanos;
+use chronon_db::events::{Disposition, GroupChange, Mode, Start};
 
 use super::super::fields::settlement;
 use super::super::names::MIX_PREFIX;

@@ -6,9 +6,9 @@ use chronon_broker::api::{
     AttemptReport, AwaitOutcome, CancelMatching, CancelUnfinished, CompareEvent, DeclareTasks, DeclaredTask,
     DescribeGroupJobs, DescribeTasks, EventFilter, GroupLimits, ListRuns, Rate, SearchEvents, SetGroupLimits,
 };
+use chronon_core::types::Nanos;
 use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_db::events::{Disposition, EventName, Settlement};
-use chronon_core::types::Nanos;
 
 use super::scene::Scene;
 use super::scene::job_options::{FLOWS, JITTERS_PERCENT, TIMEOUTS_MS};

@@ -10,9 +10,9 @@ use chronon_broker::api::{
     Produce, SoughtOffset, StageOffsets, SyncKafkaGroup, TruncateLog,
 };
 use chronon_broker::records::{BatchWriter, DELAY_HEADER, Headers, ID_HEADER, ProducedBatch, Record};
+use chronon_core::types::Nanos;
 use chronon_db::coordinator::{CommittedOffset, Join, MemberRef, TopicPartition};
 use chronon_db::events::ProducerSequence;
-use chronon_core::types::Nanos;
 
 use super::super::names::BAD_SETTING;
 use super::scene::Scene;

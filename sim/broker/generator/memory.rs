@@ -6,8 +6,8 @@ use chronon_broker::api::{
     BackupRecord, CallId, Claimed, ClaimedRecords, Delivered, Item, Publish, Request, Response, Restore,
     SetGroupLimits, TransactionEnd, TransactionRecord,
 };
-use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::SortedMap;
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_db::coordinator::{Link, MemberRef, ProducerEpoch, TopicPartition};
 use chronon_db::events::{Disposition, Due, EventName, Published, Settlement};
 

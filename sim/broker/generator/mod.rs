@@ -27,8 +27,8 @@ use std::collections::VecDeque;
 
 use chronon_broker::api::{CallId, Credential, Item, Refused, Request, Response, Settle};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::Disposition;
 use chronon_core::types::NodeId;
+use chronon_db::events::Disposition;
 
 use super::fields::settlement;
 use super::model::{Logs, chores};

@@ -5,9 +5,9 @@ use chronon_broker::api::{
     ListEndpoints, ListTopics, PauseTopic, RemoveEndpoint, RunRetention, SelectPartition, SetEndpoint,
     SplitTopic,
 };
+use chronon_core::types::{Nanos, Protocol};
 use chronon_db::catalog::TOPIC_SCHEME;
 use chronon_db::events::TopicConfig;
-use chronon_core::types::{Nanos, Protocol};
 
 use super::super::names::{MIX_HEADER, MIX_RECEIVER, MIX_TOPICS};
 use super::scene::{ENDPOINTS, Scene};

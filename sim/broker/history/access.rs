@@ -5,9 +5,9 @@
 //! After that, a broker may use its older copy for the stated time.
 
 use chronon_broker::api::{CallId, Credential, Refused, Request, Response};
-use chronon_db::catalog::access::{Action, Right, TokenId};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::Hash;
+use chronon_db::catalog::access::{Action, Right, TokenId};
 
 use super::super::names::{self, TENANT_TOPICS};
 use super::super::tuning::{ACCESS_AGE_MAX, ACCESS_REFRESH};

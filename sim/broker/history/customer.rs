@@ -6,9 +6,9 @@ use chronon_broker::api::{
 };
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{AttemptOutcome, DeliveryAttempt, Due, EventData, EventStatus, EventsCommand};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, GroupId, Timestamp};
+use chronon_db::events::{AttemptOutcome, DeliveryAttempt, Due, EventData, EventStatus, EventsCommand};
 
 use super::super::names::{FEEDS, FIXED_TOPIC, FIXED_URL, LIVE_ORIGIN, LIVE_TOPIC, SECRET};
 use super::findings::Findings;

@@ -12,20 +12,18 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 
 use chronon_broker::api::{BackupRecord, CallId, Item, KafkaRecord, Refused, Request, Response};
-use chronon_db::builtin::{Builtin, BuiltinQuery, BuiltinView};
-use chronon_db::catalog::{CatalogQuery, PARTITIONS_MAX, TopicEntry};
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::kernel::{Executor, Outcome, commands};
+use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NoMarks};
+use chronon_db::builtin::{Builtin, BuiltinQuery, BuiltinView};
+use chronon_db::catalog::{CatalogQuery, PARTITIONS_MAX, TopicEntry};
 use chronon_db::coordinator::{
     Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, GroupStep, TopicPartition,
     TransactionStep,
 };
-use chronon_db::events::{
-    Ending, EventsAnswer, EventsCommand, EventsQuery, EventsView, NameHash, Published,
-};
-use chronon_core::kernel::{Executor, Outcome, commands};
+use chronon_db::events::{Ending, EventsAnswer, EventsCommand, EventsQuery, EventsView, NameHash, Published};
 use chronon_db::model::PartitionName;
-use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NoMarks};
 
 use super::findings::Findings;
 use super::log_times::FIRST_FOUNDED;

@@ -1,11 +1,11 @@
 //! The end of each group's log. Its timestamp is the cluster's time, which `TimeBounded` checks.
 
-use chronon_db::builtin::Builtin;
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::{ChrApplication, Schema};
-use chronon_db::placement::Map;
 use chronon_core::types::{Entry, EntryKind, GroupId, Op};
+use chronon_db::builtin::Builtin;
+use chronon_db::placement::Map;
 
 use super::findings::Findings;
 use crate::time::MILLISECOND;

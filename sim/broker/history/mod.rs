@@ -30,9 +30,9 @@ use std::sync::Arc;
 use chronon_broker::api::{CallId, Delivered, Fate, Item, Refused, Request, Response};
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_broker::report::{EndpointChange, Report};
+use chronon_core::types::{Entry, GroupId, GroupInit, Membership};
 use chronon_db::events::EventName;
 use chronon_db::placement::Map;
-use chronon_core::types::{Entry, GroupId, GroupInit, Membership};
 
 use super::fields::grant_of;
 use super::names::{CAMPAIGN_URL, CUSTOMER_URLS, HOOK, ORDERS, TICKS, VAULT};

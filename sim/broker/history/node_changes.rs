@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use chronon_broker::api::{NodeChange, Refused, Request, Response};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::placement::{Change, Map, NodeState};
 use chronon_core::types::{GroupId, GroupInit, Membership, NODE_REPLICAS_MAX, NodeId};
+use chronon_db::placement::{Change, Map, NodeState};
 
 use super::findings::Findings;
 use crate::config::BrokerSetup;

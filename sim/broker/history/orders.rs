@@ -3,8 +3,8 @@
 use chronon_broker::api::{CallId, Delivered, Fate, Receipt, Refused, Request, Response};
 use chronon_broker::io::Post;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{Due, EventData, EventName, EventStatus, Published, Refusal};
 use chronon_core::types::GroupId;
+use chronon_db::events::{Due, EventData, EventName, EventStatus, Published, Refusal};
 
 use super::super::names::{
     self, COPY_GROUP, FILTERED, HOOK_GROUP, MIRROR, NEVER_MS, ORDERS, RED, TICKS, WORKERS,

@@ -6,11 +6,11 @@ use chronon_broker::api::{
     CancelUnfinished, Claim, CreateTopic, DeleteSchedule, DeleteTopic, EndTransaction, GroupRequest,
     PauseGroup, PauseTopic, Request, SetEndpoint, SetGroupLimits, TransactionEnd,
 };
-use chronon_db::catalog::{Endpoint, TopicEntry};
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::{Hash, Nanos};
+use chronon_db::catalog::{Endpoint, TopicEntry};
 use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
 use chronon_db::events::{DeliveryState, GroupOptions, GroupView, Notice, TopicConfig};
-use chronon_core::types::{Hash, Nanos};
 
 use super::super::history::Findings;
 use super::super::names::{MIX_PREFIX, is_generated};

@@ -9,9 +9,9 @@ use std::time::Duration;
 use chronon_broker::api::{
     CallId, ClaimedRecords, Delivered, Item, Refused, Request, Response, ScheduleOptions,
 };
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_db::catalog::TopicEntry;
 use chronon_db::catalog::access::Quota;
-use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_db::events::{
     DeliveryState, Disposition, GrantId, GroupView, KeptView, MemberId, PartitionView, Settled, TopicConfig,
 };

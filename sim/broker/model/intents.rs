@@ -4,9 +4,9 @@ use chronon_broker::api::{
     BackupRecord, CallId, ConfigureLog, CreateTopic, KafkaRecord, Refused, Request, Response, Restore,
     SplitTopic, Stage, Transact, TransactionRecord, TruncateLog, WebhookTiming,
 };
+use chronon_core::types::Blob;
 use chronon_db::catalog::access::SavedAccess;
 use chronon_db::events::{EventData, JobOptions, NewEvent, TopicConfig};
-use chronon_core::types::Blob;
 
 use super::super::names::{MIX_META_KEYS, hook_topic, tenant_origin};
 use crate::time::{SECOND, WorldTime};

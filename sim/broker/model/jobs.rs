@@ -3,9 +3,9 @@
 use chronon_broker::api::{
     EventFilter, IfKnown, JobOptions, Rate, Request, SendWebhook, SetGroupLimits, Settle,
 };
+use chronon_core::types::Nanos;
 use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_db::events::Disposition;
-use chronon_core::types::Nanos;
 
 use super::super::names::BAD_METHOD;
 use super::intents::events_of;

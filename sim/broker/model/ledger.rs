@@ -3,12 +3,12 @@
 
 use chronon_broker::api::{BackupRecord, CallId, Restore, ScheduleOptions};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::types::GroupId;
 use chronon_db::events::{
     AppendError, AttemptReport, CancelledEvent, Delivery, EventData, EventName, EventsAnswer, EventsCommand,
     GroupLimits, JobOptions, MemberId, NameHash, NewEvent, Notice, Published, Rule, Settlement, Share,
 };
 use chronon_db::model::PartitionName;
-use chronon_core::types::GroupId;
 
 use super::logs::{Catalog, Logs};
 use super::window::Window;

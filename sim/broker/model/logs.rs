@@ -7,17 +7,17 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use chronon_broker::records::{DELAY_HEADER, DUE_HEADER, Record, Records};
+use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::kernel::{Executor, Outcome, commands};
+use chronon_core::types::{Blob, Entry, EntryKind, GroupId, GroupInit, NoMarks, Op};
 use chronon_db::builtin::{Builtin, BuiltinState};
 use chronon_db::catalog::access::{AccessQuery, AccessState, TokenId};
 use chronon_db::catalog::{PARTITIONS_MAX, TopicChange, TopicEntry};
-use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_db::events::{
     EventData, EventsCommand, EventsQuery, EventsState, EventsView, NoticePage, PublishedEvents,
     RecurringView, Stored,
 };
-use chronon_core::kernel::{Executor, Outcome, commands};
 use chronon_db::model::{Feature, PartitionName};
-use chronon_core::types::{Blob, Entry, EntryKind, GroupId, GroupInit, NoMarks, Op};
 
 use crate::oracle::decode::catalog::{is_retired, read_topics};
 use crate::time::WorldTime;

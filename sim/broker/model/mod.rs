@@ -37,10 +37,10 @@ use std::sync::Arc;
 
 use chronon_broker::api::{BackupRecord, CallId, Credential, Item, Refused, Request, Response, SendWebhook};
 use chronon_broker::io::{Post, PostOutcome};
-use chronon_db::catalog::Endpoint;
-use chronon_db::catalog::access::Quota;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::{Entry, GroupInit};
+use chronon_db::catalog::Endpoint;
+use chronon_db::catalog::access::Quota;
 
 use super::history::Findings;
 use super::names::{MIX_RECEIVER, START_MS};

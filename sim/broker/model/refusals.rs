@@ -3,6 +3,7 @@
 use chronon_broker::api::{
     BackupRecord, GroupRequest, KafkaRecord, Membership, Request, SetEndpoint, WebhookTiming,
 };
+use chronon_core::types::Nanos;
 use chronon_db::catalog::access::{Action, Allotment, TokenId};
 use chronon_db::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint, PARTITIONS_MAX, TOPIC_SCHEME};
 use chronon_db::coordinator::{Phase, TopicPartition, TransactionKey};
@@ -10,7 +11,6 @@ use chronon_db::events::{
     CatchUp, EventName, EventStatus, EventsCommand, EventsQuery, EventsView, FateReport, GrantId,
     GroupOptions, Mode, ScheduleOptions, Start,
 };
-use chronon_core::types::Nanos;
 
 use super::super::names::{BAD_PAGE, BAD_RULES, MIX_HOOK_TOPICS, MIX_TOPICS, hook_topic};
 use super::intents::{plain_form, restores};

@@ -5,11 +5,11 @@ use chronon_broker::api::{
     CommitOffsets, Credential, DescribePartitions, KeySource, Membership, Request, SearchEvents, SendWebhook,
     SetFilteredEndpoint, SetJwtIssuer, Transact, WebhookTiming,
 };
+use chronon_core::types::Timestamp;
 use chronon_db::catalog::access::Action::{self, Consume, Manage, Publish, Read};
 use chronon_db::catalog::access::{AccessState, Identity, Pattern, Right};
 use chronon_db::catalog::{ENDPOINT_GROUP_PREFIX, TOPIC_SCHEME};
 use chronon_db::events::EventStatus;
-use chronon_core::types::Timestamp;
 
 use super::super::names::hook_topic;
 use super::logs::Logs;

@@ -3,11 +3,11 @@
 //! A change that puts back an old value has no such call, so this also finds lost updates.
 
 use chronon_broker::api::{AlterTopic, BackupRecord, KeySource, Request, SetEndpoint, WEBHOOK_ENDPOINT};
+use chronon_core::types::Nanos;
 use chronon_db::catalog::access::{AccessState, SavedAccess};
 use chronon_db::catalog::{Endpoint, PARTITIONS_MAX, TopicEntry};
 use chronon_db::events::{Mode, TopicConfig};
 use chronon_db::model::Retention;
-use chronon_core::types::Nanos;
 
 use super::super::history::Findings;
 use super::super::names::{MIX_PREFIX, hook_topic, is_generated};

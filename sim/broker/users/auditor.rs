@@ -11,8 +11,8 @@ use chronon_broker::api::{
     ListSchedules, Publish, PublishBatch, RedriveMatching, Refused, Request, Resolution, ResolveDead,
     Response, SeekGroup, SetSchedule, Settle, TransferLeader, TriggerSchedule, WhenFull,
 };
-use chronon_db::events::{Disposition, EventStatus, Settled, Settlement, Start};
 use chronon_core::types::{GroupId, Nanos, NodeId};
+use chronon_db::events::{Disposition, EventStatus, Settled, Settlement, Start};
 
 use super::super::names::{self, AUDITED, HOUR_MS, IDLE, NEVER_MS, START_MS};
 use super::calls::{Caller, Turn};

@@ -8,8 +8,8 @@ use chronon_broker::api::{
     ListScheduled, Publish, Refused, Request, Response, ScheduleOptions, ScheduleWebhook, SetEndpoint,
     SetSchedule, Settle, SubscribeTopics, WEBHOOK_ENDPOINT, WEBHOOK_URL_KEY, WebhookTiming, WhenFull,
 };
-use chronon_db::events::{Disposition, Due, EventData, EventName, Settlement};
 use chronon_core::types::Nanos;
+use chronon_db::events::{Disposition, Due, EventData, EventName, Settlement};
 
 use super::super::names::{
     DEAD_ORIGIN, FEEDS, FIXED_TOPIC, FIXED_URL, LIVE_ORIGIN, LIVE_TOPIC, SECRET, START_MS,

@@ -3,8 +3,8 @@
 use chronon_broker::api::{
     CreateTopic, Dedicated, DeleteTopic, Publish, Refused, Request, Response, WhenFull,
 };
-use chronon_db::events::TopicConfig;
 use chronon_core::types::Protocol;
+use chronon_db::events::TopicConfig;
 
 use super::calls::{Caller, Turn};
 use super::setup::event;

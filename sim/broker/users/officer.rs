@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use chronon_broker::api::{
     CreateToken, DeleteIdentity, EnableAccess, Refused, Request, Response, RevokeToken, SetIdentity,
 };
-use chronon_db::catalog::access::{Action, Allotment, Identity, Pattern, Right, TokenId};
 use chronon_core::types::Nanos;
+use chronon_db::catalog::access::{Action, Allotment, Identity, Pattern, Right, TokenId};
 
 use super::super::names::{self, TENANT_GROUPS, TENANT_TOPICS};
 use super::calls::{Caller, Turn};

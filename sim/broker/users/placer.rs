@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use chronon_broker::api::{ChangePlacement, Refused, Response};
-use chronon_db::placement::Change;
 use chronon_core::types::{Nanos, NodeId};
+use chronon_db::placement::Change;
 
 use super::super::history::is_definite;
 use super::super::names;

@@ -4,9 +4,9 @@ use chronon_broker::api::{
     AlterTopic, CatchUp, CreateGroup, CreateTopic, GroupRequest, Header, PauseGroup, PauseSchedule, Request,
     ScheduleOptions, SetEndpoint, SetSchedule,
 };
+use chronon_core::types::{Blob, Nanos};
 use chronon_db::events::{Due, EventData, EventName, Mode, TopicConfig};
 use chronon_db::model::Retention;
-use chronon_core::types::{Blob, Nanos};
 
 use super::super::names::{
     self, COPY, FILTERED, HOOK, HOOK_GROUP, MIRROR, ORDERS, RECEIVER, RED, TICK_KEYS, TICKS, VAULT, WORKERS,

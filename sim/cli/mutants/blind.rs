@@ -17,7 +17,7 @@ use crate::units::{parse_seed, plural, quoted};
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("mechanical").multiple(true).args(["blind", "site"]))]
 pub(super) struct BlindArgs {
-    /// Test N mechanical mutants, drawn at random from the core and the broker, and print the score.
+    /// Test N mechanical mutants, drawn at random from the core, the database and the broker, and print the score.
     ///
     /// Each flips a comparison, drops a statement or is off by one. All scenarios and --seeds seeds
     /// first run without a mutant. Each mutant then repeats the runs that reach it. The exit status

@@ -5,17 +5,17 @@
 
 use std::collections::BTreeSet;
 
+use chronon_core::codec;
+use chronon_core::kernel::{ChrApplication, Schema};
+use chronon_core::types::{Blob, GroupId, Nanos};
 use chronon_db::builtin::Builtin;
 use chronon_db::catalog::CatalogCommand;
-use chronon_core::codec;
 use chronon_db::coordinator::{
     CommittedOffset, CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, GroupStep, Join, KafkaGroup,
     KafkaSettings, Link, MemberRef, TopicPartition, TransactionKey, TransactionStep,
 };
 use chronon_db::events::TopicConfig;
-use chronon_core::kernel::{ChrApplication, Schema};
 use chronon_db::model::Feature;
-use chronon_core::types::{Blob, GroupId, Nanos};
 
 use super::{CoordinatorOracle, IDLE_NS, Violation, ask, group_in};
 use crate::random::{Draw, Purpose, Randomness};

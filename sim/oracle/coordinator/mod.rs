@@ -10,13 +10,13 @@ mod groups;
 mod mixes;
 mod transactions;
 
-use chronon_db::builtin::{Builtin, BuiltinQuery, BuiltinState};
 use chronon_core::codec;
+use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, commands};
+use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NoMarks, Op};
+use chronon_db::builtin::{Builtin, BuiltinQuery, BuiltinState};
 use chronon_db::coordinator::{
     Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, KafkaGroup, KafkaSettings,
 };
-use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, commands};
-use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NoMarks, Op};
 
 use super::Violation;
 use super::prose::in_words;

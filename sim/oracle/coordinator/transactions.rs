@@ -1,11 +1,11 @@
 //! A model of each transaction's phase, owner, producer, deadline and staged offsets.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::types::GroupId;
 use chronon_db::coordinator::{
     CommittedOffset, Coordinated, CoordinatorAnswer, CoordinatorError as Error, CoordinatorQuery, Phase,
     ProducerEpoch, TopicPartition, TransactionKey, TransactionStep as Request, TransactionView,
 };
-use chronon_core::types::GroupId;
 
 use super::groups::Groups;
 use super::{IDLE_NS, Step, Violation, ask, expect, group_in};

@@ -1,11 +1,11 @@
 //! Reads the state of a catalog whose log an oracle has executed again.
 
-use chronon_db::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
-use chronon_db::catalog::{CatalogQuery, TopicEntry};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::kernel::{ChrApplication, QueryContext};
-use chronon_db::placement::MapQuery;
 use chronon_core::types::{GroupId, Op};
+use chronon_db::builtin::{Builtin, BuiltinQuery, BuiltinState, BuiltinView};
+use chronon_db::catalog::{CatalogQuery, TopicEntry};
+use chronon_db::placement::MapQuery;
 
 pub(crate) fn ask(state: &BuiltinState, query: BuiltinQuery) -> BuiltinView {
     Builtin.query(state, query, &mut QueryContext { op: Op::GENESIS })

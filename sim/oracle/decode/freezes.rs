@@ -1,9 +1,9 @@
 //! Recognizes a broker's requests for frozen states.
 
-use chronon_db::builtin::BuiltinQuery;
 use chronon_core::codec;
 use chronon_core::kernel::FreezeRequest;
 use chronon_core::node::{About, Query};
+use chronon_db::builtin::BuiltinQuery;
 
 pub(in crate::oracle) fn freeze_request(query: &Query) -> Option<FreezeRequest> {
     if query.about != About::State {

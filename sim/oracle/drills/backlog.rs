@@ -8,8 +8,8 @@ use chronon_broker::api::{
     GroupLimits, Publish, Rate, Restore, RestoreProgress, SeekGroup, SetGroupLimits, Settle, WhenFull,
 };
 use chronon_core::collections::sorted::SortedSet;
-use chronon_db::events::{Disposition, EventData, Settlement, Start};
 use chronon_core::types::Nanos;
+use chronon_db::events::{Disposition, EventData, Settlement, Start};
 
 use super::cluster::{RECOVERY_NS, TICK_NS};
 use super::site::{GROUP, Site, event, group_options};

@@ -1,8 +1,8 @@
 //! All clocks jump far, in running nodes and during an outage (`JumpWaits`).
 
-use chronon_db::builtin::Builtin;
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{AdminOp, AdminRequest, NodeInput, RepairRequest, Route};
+use chronon_db::builtin::Builtin;
 
 use super::cluster::{Cluster, LEAP_NS, RECOVERY_NS};
 use crate::time::SECOND;

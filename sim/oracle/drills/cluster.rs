@@ -1,7 +1,6 @@
 //! The cluster of a drill: real nodes with a few consensus groups, on disks that lose nothing.
 
 use chronon_broker::io::NodeReply;
-use chronon_db::builtin::Builtin;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::perfect_disk::PerfectDisk;
 use chronon_core::engine::{self, EngineConfig, Identity};
@@ -14,6 +13,7 @@ use chronon_core::types::{
     ClientId, EntryHeader, GroupId, GroupInit, Monotonic, Nanos, NodeId, Now, Op, Protocol, RequestNumber,
     SessionId, Wall,
 };
+use chronon_db::builtin::Builtin;
 
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND};

@@ -7,8 +7,8 @@ use chronon_broker::api::{
     CancelUnfinished, CompareEvent, CreateGroup, DeclareTasks, DeclaredTask, Delivered, DescribeTasks,
     GroupLimits, GroupRequest, NamedLimit, Restore, RestoreProgress, SetGroupLimits, SplitTopic,
 };
-use chronon_db::events::{Disposition, EventData, EventName, Step, TASK_KEY};
 use chronon_core::types::Nanos;
+use chronon_db::events::{Disposition, EventData, EventName, Step, TASK_KEY};
 
 use super::backlog::{TOPIC, claim, settle};
 use super::site::{GROUP, Site, event, group_options};

@@ -1,10 +1,10 @@
 //! Plans that meet the limits of their topic, under schemas 3 and 4. They delay occurrences, and lose none (`CronOnce`).
 
 use chronon_broker::api::{AlterTopic, CreateTopic, ScheduleOptions, SetSchedule};
-use chronon_db::events::{EventsCommand, TopicConfig};
 use chronon_core::kernel::Schema;
-use chronon_db::model::Retention;
 use chronon_core::types::Nanos;
+use chronon_db::events::{EventsCommand, TopicConfig};
+use chronon_db::model::Retention;
 
 use super::cluster::TICK_NS;
 use super::jitter::{TOPIC, instant_of, schedule};

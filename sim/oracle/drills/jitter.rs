@@ -1,8 +1,8 @@
 //! Edits of a schedule whose jitter is longer than its topic remembers ids (`CronOnce`).
 
 use chronon_broker::api::{CatchUp, CreateTopic, Delivered, PauseSchedule, ScheduleOptions, SetSchedule};
-use chronon_db::events::TopicConfig;
 use chronon_core::types::Nanos;
+use chronon_db::events::TopicConfig;
 
 use super::site::{Site, creation, event, has_text};
 use crate::time::{MILLISECOND, SECOND};

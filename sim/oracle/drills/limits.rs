@@ -11,9 +11,9 @@ use chronon_broker::api::{
     GroupLimits, Header, Publish, Rate, Request, ScheduleOptions, ScheduleWebhook, SendWebhook, SetEndpoint,
     SetFilteredEndpoint, SetGroupLimits, SetSchedule, WebhookTiming, WhenFull,
 };
+use chronon_core::types::{Hash, Nanos};
 use chronon_db::catalog::access::{Action, Allotment, Identity, Pattern, Right};
 use chronon_db::events::{Due, EventData, JobOptions};
-use chronon_core::types::{Hash, Nanos};
 
 use super::site::{GROUP, Site, creation, event, group_options};
 

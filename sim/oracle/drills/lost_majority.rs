@@ -11,13 +11,13 @@ use chronon_broker::api::{
     DescribeTopics, InitProducer, ListTopics, PauseTopic, Publish, RedriveMatching, Response, Retry,
     SetEndpoint, SplitTopic, Stage, Transact, WhenFull,
 };
-use chronon_db::catalog::TopicChange;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::node::RepairRequest;
+use chronon_core::types::{GroupId, Nanos, NodeId};
+use chronon_db::catalog::TopicChange;
 use chronon_db::coordinator::ProducerEpoch;
 use chronon_db::events::Published;
-use chronon_core::node::RepairRequest;
 use chronon_db::placement::Map;
-use chronon_core::types::{GroupId, Nanos, NodeId};
 
 use super::cluster::RECOVERY_NS;
 use super::rebuild::plan;

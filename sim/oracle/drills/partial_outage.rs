@@ -8,9 +8,9 @@ use chronon_broker::api::{
     EndTransaction, GroupRequest, Item, KafkaRecord, ListScheduled, Publish, Refused, ReplaceEvent, Replay,
     Request, SeekGroup, Stage, Subscribe, Tail, Transact, TransactionEnd, TransactionRecord, WhenFull,
 };
+use chronon_core::types::{Nanos, NodeId, Timestamp};
 use chronon_db::coordinator::{CommittedOffset, MemberRef};
 use chronon_db::events::{EventData, KeptFrom, Mode, Start};
-use chronon_core::types::{Nanos, NodeId, Timestamp};
 
 use super::site::{GROUP, Site, event, group_options, subscription};
 use crate::time::{MILLISECOND, SECOND};

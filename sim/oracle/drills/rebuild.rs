@@ -2,8 +2,8 @@
 
 use chronon_broker::membership::{GroupRebuild, plan_rebuild};
 use chronon_core::node::{AdminOp, AdminRequest, NodeInput, RepairRequest, Route};
-use chronon_db::placement::Members;
 use chronon_core::types::{EntryHeader, Epoch, GroupId, MembershipChange, NodeId};
+use chronon_db::placement::Members;
 
 use super::cluster::{Cluster, Machine, RECOVERY_NS};
 use crate::time::MILLISECOND;

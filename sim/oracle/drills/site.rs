@@ -11,15 +11,13 @@ use chronon_broker::api::{
 };
 use chronon_broker::config::{Config, TopicPolicy};
 use chronon_broker::io::{Effect, Input, LocalStatus, NodeReply, NodeRequest, Post, PostOutcome, RequestId};
-use chronon_db::builtin::Builtin;
 use chronon_core::collections::sorted::{Order as _, SortedMap};
-use chronon_db::events::{
-    Disposition, Due, EventData, EventName, Published, Settlement, Start, TopicConfig,
-};
 use chronon_core::kernel::{ChrApplication, Schema};
 use chronon_core::node::{AdminOp, AdminRequest, Answer, NodeInput, Route};
-use chronon_db::placement::{Change, Map};
 use chronon_core::types::{GroupId, NodeId, Wall};
+use chronon_db::builtin::Builtin;
+use chronon_db::events::{Disposition, Due, EventData, EventName, Published, Settlement, Start, TopicConfig};
+use chronon_db::placement::{Change, Map};
 use chronon_status::{PeerReport, StatusReport};
 use jiff::tz::TimeZone;
 

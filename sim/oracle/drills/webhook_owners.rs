@@ -7,10 +7,10 @@ use chronon_broker::api::{
     CancelEvents, CreateToken, Credential, DeleteTopic, EnableAccess, GetScheduled, IfKnown, Refused,
     RescheduleEvents, ScheduleWebhook, SendWebhook, SetEndpoint, WebhookTiming,
 };
-use chronon_db::catalog::access::{Action, Allotment, Identity, Pattern, Right};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::{Due, EventName};
 use chronon_core::types::Hash;
+use chronon_db::catalog::access::{Action, Allotment, Identity, Pattern, Right};
+use chronon_db::events::{Due, EventName};
 
 use super::site::{Site, creation};
 use crate::time::SECOND;

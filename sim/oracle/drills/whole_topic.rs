@@ -5,8 +5,8 @@ use chronon_broker::api::{
     Refused, ReplaceEvent, ScheduleWebhook, SendWebhook, SetEndpoint, SetFilteredEndpoint, SetGroupLimits,
     SplitTopic, WebhookTiming,
 };
-use chronon_db::events::{Disposition, Due, EventData, Published, Rate};
 use chronon_core::types::Nanos;
+use chronon_db::events::{Disposition, Due, EventData, Published, Rate};
 
 use super::backlog::{TOPIC, claim, settle};
 use super::site::{GROUP, Site, event, group_options};

@@ -2,8 +2,8 @@
 
 use chronon_broker::api::{CatchUp, DescribeTopics, Publish, ScheduleOptions, SetSchedule, WhenFull};
 use chronon_core::collections::sorted::SortedSet;
-use chronon_db::events::EventData;
 use chronon_core::node::RepairRequest;
+use chronon_db::events::EventData;
 
 use super::clocks::SETTLING_NS;
 use super::site::{Site, event};

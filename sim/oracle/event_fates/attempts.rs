@@ -8,10 +8,8 @@
 //! proves to have had no other attempt at that time.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::{
-    Delivery, DeliveryState, Disposition, GrantId, GroupOptions, MemberId, Settlement,
-};
 use chronon_core::types::Op;
+use chronon_db::events::{Delivery, DeliveryState, Disposition, GrantId, GroupOptions, MemberId, Settlement};
 
 use super::Compared;
 use super::broken::Broken;

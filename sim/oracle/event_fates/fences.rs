@@ -1,12 +1,12 @@
 //! Checks that the parent of a split passes on exactly the events whose keys it has given away.
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::Hash;
 use chronon_db::events::{
     EventName, EventStatus, EventsAnswer, EventsCommand, EventsQuery, EventsState, EventsView, JobOptions,
     KeyHalf, MovedEvent, NameHash, NewEvent, Published,
 };
 use chronon_db::model::PartitionName;
-use chronon_core::types::Hash;
 
 use super::Compared;
 use super::arrivals::{IdUse, results};

@@ -1,7 +1,7 @@
 //! Checks the listing of a topic's retained events (`KeptInOrder`), and the records in it.
 
-use chronon_db::events::{DeliveryState, EventState, EventView, EventsView, KeptFrom, PartitionView};
 use chronon_core::types::Timestamp;
+use chronon_db::events::{DeliveryState, EventState, EventView, EventsView, KeptFrom, PartitionView};
 
 use super::Compared;
 use super::broken::Broken;

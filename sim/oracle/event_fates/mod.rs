@@ -36,22 +36,22 @@ mod topic;
 
 use std::collections::VecDeque;
 
-use chronon_db::builtin::{Builtin, BuiltinError, BuiltinQuery, BuiltinState};
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::engine::{DiskOp, FileId};
-use chronon_db::events::{
-    ALARMS_MAX, EventName, Events, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsState,
-    EventsView, KeptFrom, LogId, LogRead, StablePage,
-};
 use chronon_core::kernel::{
     Batch, ChrApplication, Command, Executor, Outcome, QueryContext, Schema, commands,
 };
-use chronon_db::model::{Feature, PartitionName};
 use chronon_core::node::Answer;
 use chronon_core::types::{
     ClientId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, NoMarks, Op, RequestNumber, Timestamp,
 };
+use chronon_db::builtin::{Builtin, BuiltinError, BuiltinQuery, BuiltinState};
+use chronon_db::events::{
+    ALARMS_MAX, EventName, Events, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsState,
+    EventsView, KeptFrom, LogId, LogRead, StablePage,
+};
+use chronon_db::model::{Feature, PartitionName};
 
 use super::{Counts, Kind, Observed, Oracle, Violation};
 use crate::oracle::decode::archive;

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::{Nanos, Op, Timestamp};
 use chronon_db::events::{
     Carried, Declaration, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView,
     Forwarded, Holder, KeptFrom, LogId, Settlement, StablePage, Stored, Succession,
 };
 use chronon_db::model::PartitionName;
-use chronon_core::types::{Nanos, Op, Timestamp};
 
 use super::broken::Broken;
 use super::consumers::{Consumers, count};

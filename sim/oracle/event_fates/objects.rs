@@ -1,7 +1,7 @@
 //! The entries of a group that are in object storage, by the commands in its log.
 
-use chronon_db::events::{HistoryCommand, HistoryObject};
 use chronon_core::types::Op;
+use chronon_db::events::{HistoryCommand, HistoryObject};
 
 #[derive(Clone, Default)]
 pub(super) struct Objects(Vec<HistoryObject>);

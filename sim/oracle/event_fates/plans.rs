@@ -5,11 +5,11 @@
 //! the time up to which each schedule has occurrences, and when it must request the next batch.
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
+use chronon_core::types::Op;
 use chronon_db::events::{
     Declaration, EventName, EventsAnswer, EventsCommand, NewEvent, Published, RecurringView,
 };
 use chronon_db::model::PartitionName;
-use chronon_core::types::Op;
 
 use super::Compared;
 use super::broken::Broken;

@@ -1,8 +1,8 @@
 //! Checks that each event is forwarded from one topic to another exactly once (`ForwardedOnce`).
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{EventName, EventsCommand, GrantId, Published, Source};
 use chronon_core::types::Op;
+use chronon_db::events::{EventName, EventsCommand, GrantId, Published, Source};
 
 use super::Compared;
 use super::broken::Broken;

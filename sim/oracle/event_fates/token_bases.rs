@@ -1,10 +1,10 @@
 //! Follows the catalog's log for the numbers from which restored and rebuilt topics count their fencing tokens.
 
-use chronon_db::builtin::Builtin;
-use chronon_db::catalog::PARTITIONS_MAX;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::Executor;
 use chronon_core::types::{Entry, GroupId, GroupInit, NoMarks, Op};
+use chronon_db::builtin::Builtin;
+use chronon_db::catalog::PARTITIONS_MAX;
 
 use crate::oracle::decode::catalog::read_topics;
 

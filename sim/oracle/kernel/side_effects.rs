@@ -8,7 +8,6 @@
 //! that each letter has a unique body that a client submitted.
 
 use bytes::Bytes;
-use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::demos::post::{Letter, PostAnswer, PostCommand};
@@ -17,6 +16,7 @@ use chronon_core::kernel::{
 };
 use chronon_core::node::{Answer, Limits, NodeEffect, NodeStatus, Role, WorkAnswer};
 use chronon_core::types::{Blob, GroupId, GroupInit, Hash, NodeId, Op};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 
 use super::attempts::truncated;
 use super::effect_history::{EffectHistories, Transition};

@@ -1,11 +1,11 @@
 //! Tests of the checks on client histories and queries.
 
-use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::kernel::{Command, Outcome};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, ClientId, Op, RequestNumber, SessionId};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 
 use super::fixtures::{command, init};
 use crate::oracle::linearizability::History;

@@ -9,8 +9,8 @@ use chronon_broker::api::{
 };
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{Disposition, EventName, Published, Settled};
 use chronon_core::types::NodeId;
+use chronon_db::events::{Disposition, EventName, Published, Settled};
 
 use crate::record::tally::Tally;
 use crate::time::{MILLISECOND, SECOND, WorldTime};

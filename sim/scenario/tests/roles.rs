@@ -1,7 +1,7 @@
 //! Tests of faults that name a role.
 
-use chronon_db::builtin::KINDS;
 use chronon_core::types::{GroupId, NodeId, Protocol};
+use chronon_db::builtin::KINDS;
 
 use super::super::{Scenario, text_of_run};
 use crate::run::Report;

@@ -56,7 +56,7 @@ impl<'a> Programs<'a> {
         }
     }
 
-    /// Runs `cargo check` on the core and the broker with every mutant, without building binaries.
+    /// Runs `cargo check` on the core, the database and the broker with every mutant, without building binaries.
     ///
     /// # Errors
     /// The compiler's output, or the reason that Cargo could not run.

@@ -7,8 +7,8 @@
 //! fn quorum(n: u32) -> u32 { match crate::planted() { 7 => { n / 2 } _ => { n / 2 + 1 } } }
 //! ```
 //!
-//! A mutant that changes anything other than function bodies in the core or the broker is built
-//! separately.
+//! A mutant that changes anything other than function bodies in the core, the database or the broker
+//! is built separately.
 
 use std::fs;
 use std::path::Path;
@@ -160,7 +160,7 @@ fn crate_root(file: &str) -> Option<String> {
 }
 
 /// The folders of the crates whose mutants can be selected at run time.
-pub(super) const CRATES: [&str; 2] = ["src/core/", "src/broker/"];
+pub(super) const CRATES: [&str; 3] = ["src/core/", "src/db/", "src/broker/"];
 
 #[cfg(test)]
 mod tests {

@@ -119,10 +119,11 @@ impl Tree {
         self.with(texts, || self.build_copy(profile.name(), stop)).map_err(Ended::Failed)?
     }
 
-    /// Runs `cargo check` on the core and the broker with these files replaced. Fails with the compiler's output.
+    /// Runs `cargo check` on the crates of the mutants, with these files replaced. Fails with the compiler's output.
     pub(super) fn check(&self, texts: &Texts) -> Result<(), String> {
         let mut cargo = self.cargo("check", &self.work.join("checked"));
-        cargo.args(["-p", "chronon-core", "-p", "chronon-broker", "--lib", "--message-format", "short"]);
+        cargo.args(["-p", "chronon-core", "-p", "chronon-db", "-p", "chronon-broker"]);
+        cargo.args(["--lib", "--message-format", "short"]);
         let checked = self.with(texts, || cargo.output())?.map_err(|error| format!("cargo: {error}"))?;
         if checked.status.success() {
             Ok(())

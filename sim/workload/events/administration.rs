@@ -1,9 +1,9 @@
 //! Builds the commands of operators: changes of topics and consumer groups, retention, compaction
 //! and the handling of dead letters.
 
+use chronon_core::types::{GroupId, Nanos, Timestamp};
 use chronon_db::events::{Carried, EventsCommand, GroupChange, Holder, Start, TopicConfig};
 use chronon_db::model::{PartitionName, Retention};
-use chronon_core::types::{GroupId, Nanos, Timestamp};
 
 use super::{EventClients, GROUPS, TOPICS};
 use crate::random::Draw;

@@ -1,11 +1,11 @@
 //! Builds the commands of consumers: joining a group, claiming, settling and forwarding.
 
+use chronon_core::types::{GroupId, Nanos};
 use chronon_db::events::{
     Disposition, Due, EventsCommand, Forwarded, GrantId, GroupOptions, MemberId, Mode, NewEvent, SettleNotes,
     Settlement, Source, Start,
 };
 use chronon_db::model::PartitionName;
-use chronon_core::types::{GroupId, Nanos};
 
 use super::{EventClients, FORWARDS, GROUPS, ONWARD, TOPICS, forwards, group_of, topic_of};
 use crate::random::Draw;

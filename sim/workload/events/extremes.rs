@@ -1,10 +1,10 @@
 //! Changes a command so that one of its values is at a limit or just beyond it, or so that it uses
 //! an option that the clients otherwise leave alone.
 
+use chronon_core::types::Nanos;
 use chronon_db::events::{
     CLAIM_MAX, CREDITS_MAX, Disposition, EventsCommand, GroupOptions, KEY_BYTES_MAX, NewEvent, WHY_BYTES_MAX,
 };
-use chronon_core::types::Nanos;
 
 use crate::random::Draw;
 

@@ -13,9 +13,9 @@ mod replies;
 use std::collections::VecDeque;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::types::{GroupId, Op};
 use chronon_db::events::{EventsCommand, EventsQuery, GrantId, KeptFrom, MemberId};
 use chronon_db::model::PartitionName;
-use chronon_core::types::{GroupId, Op};
 
 use super::Asking;
 use super::member::Known;

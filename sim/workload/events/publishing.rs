@@ -1,11 +1,11 @@
 //! Builds the commands of publishers: new, restored and changed events, and recurring schedules.
 
+use chronon_core::types::{Blob, GroupId, Timestamp};
 use chronon_db::events::{
     DeadLetter, Due, Ending, EventName, EventStatus, EventsCommand, Expires, MESSAGE_ID_BYTES_MAX, NameHash,
     NewEvent, PastEnd, PastName, RestoredEvent, Rule, Succession,
 };
 use chronon_db::model::PartitionName;
-use chronon_core::types::{Blob, GroupId, Timestamp};
 
 use super::{EventClients, GROUPS};
 use crate::random::Draw;

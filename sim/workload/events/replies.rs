@@ -1,9 +1,9 @@
 //! Updates the clients' knowledge from the replies, and checks that each reply fits its command.
 
+use chronon_core::types::GroupId;
 use chronon_db::events::{
     Disposition, Due, EventsAnswer, EventsCommand, GrantId, MemberId, Published, Settled,
 };
-use chronon_core::types::GroupId;
 
 use super::{EventClients, ONWARD, forwards, topic_of};
 use crate::workload::variant_name;

@@ -6,9 +6,9 @@ use chronon_core::engine::{DiskOp, FileId, LookupResult};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::kernel::runs::Tuning;
 use chronon_core::node::QueryAnswer;
-use chronon_db::placement::NodeState;
 use chronon_core::types::NodeId;
 use chronon_core::types::slices::Excerpt;
+use chronon_db::placement::NodeState;
 
 use super::{Brokers, CALL_NS};
 use crate::broker::calm::{Calm, Traffic};

@@ -8,11 +8,11 @@ use chronon_broker::api::{
 };
 use chronon_broker::io::{Effect, ObjectRequest};
 use chronon_broker::report::{EndpointChange, Report, ScheduleNotice};
+use chronon_core::kernel::ChrApplication;
+use chronon_core::types::GroupId;
 use chronon_db::coordinator::CoordinatorError;
 use chronon_db::events::{HistoryCommand, Published};
-use chronon_core::kernel::ChrApplication;
 use chronon_db::placement::PlacementCommand;
-use chronon_core::types::GroupId;
 
 use super::Brokers;
 use crate::config::Feature;

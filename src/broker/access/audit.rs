@@ -1,7 +1,7 @@
 //! The audit trail: reports administrative calls, their failures, and refusals.
 
-use chronon_db::catalog::access::{Action, TokenId};
 use chronon_core::collections::sorted::SortedMap;
+use chronon_db::catalog::access::{Action, TokenId};
 
 use super::check::{Principal, authenticate};
 use crate::api::{CallId, Credential, Need, Refused, Request};

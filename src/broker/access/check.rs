@@ -4,9 +4,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use chronon_core::types::{Nanos, Timestamp};
 use chronon_db::catalog::PARTITIONS_MAX;
 use chronon_db::catalog::access::{AccessState, Action, Identity};
-use chronon_core::types::{Nanos, Timestamp};
 
 use crate::api::{
     Claims, Credential, INTENT_TOPIC_PREFIX, Need, OVERVIEW, Refused, Request, Target, WEBHOOK_TENANT_PREFIX,

@@ -5,8 +5,8 @@
 //! * A call reserves its room at this broker before it changes the catalog. Calls that run at the same
 //!   time on different nodes do not see each other.
 
-use chronon_db::catalog::access::{Action, Allotment};
 use chronon_core::collections::sorted::SortedMap;
+use chronon_db::catalog::access::{Action, Allotment};
 use chronon_db::events::NAME_BYTES_MAX;
 
 use super::check::{Principal, Viewer};

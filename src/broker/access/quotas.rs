@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chronon_db::catalog::access::{Action, Identity, Quota};
 use chronon_core::collections::sorted::SortedSet;
+use chronon_db::catalog::access::{Action, Identity, Quota};
 use chronon_db::events::RecurringView;
 use chronon_db::model::Retention;
 

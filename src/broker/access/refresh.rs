@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
-use chronon_db::builtin::BuiltinQuery;
-use chronon_db::catalog::access::{AccessPage, AccessQuery, AccessState};
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
+use chronon_db::builtin::BuiltinQuery;
+use chronon_db::catalog::access::{AccessPage, AccessQuery, AccessState};
 
 use crate::api::Refused;
 use crate::shared::AccessCopy;

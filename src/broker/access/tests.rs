@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::catalog::access::{AccessCommand, AccessState, Action, Identity, Pattern, Right};
 use chronon_core::types::{ClusterId, GroupId, GroupInit, Hash, NodeId, Timestamp};
+use chronon_db::catalog::access::{AccessCommand, AccessState, Action, Identity, Pattern, Right};
 
 use super::Guard;
 use super::check::{Principal, authorize};

@@ -7,9 +7,9 @@
 
 use std::sync::Arc;
 
-use chronon_db::catalog::access::{Allotment, Identity, JwtIssuer, JwtKey, TokenId};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Blob, Hash, Nanos, Timestamp};
+use chronon_db::catalog::access::{Allotment, Identity, JwtIssuer, JwtKey, TokenId};
 
 /// The proof of identity that comes with a call.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]

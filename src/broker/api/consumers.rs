@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::sorted::Order as _;
+use chronon_core::types::{Blob, Nanos, Timestamp};
 use chronon_db::events::{
     AttemptReport, DeadLetter, Delivery, Disposition, EventOrigin, GroupChange, GroupOptions, MemberId, Mode,
     PRIORITY_LOWEST, RESULT_BYTES_MAX, Settled, Settlement, Start, TRACE_BYTES_MAX,
 };
-use chronon_core::types::{Blob, Nanos, Timestamp};
 
 use super::CallId;
 use super::error::Refused;

@@ -3,10 +3,10 @@
 use base64::Engine as _;
 use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use chronon_db::catalog::Endpoint;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_db::model::EndpointSecrets;
 use chronon_core::types::Nanos;
+use chronon_db::catalog::Endpoint;
+use chronon_db::model::EndpointSecrets;
 use chronon_status::EndpointReport;
 
 use super::consumers::{DEFAULT_ATTEMPTS, DEFAULT_BACKOFF_MAX};

@@ -1,11 +1,11 @@
 //! Calls that publish, change and read events.
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::Timestamp;
 use chronon_db::events::{
     DeliveryState, Due, EventData, EventName, EventRef, EventStatus, FateReport, KeptFrom, OptionalFields,
     PackedEvents, Published,
 };
-use chronon_core::types::Timestamp;
 
 use super::packed::{DeliveredEvent, EventBatch};
 use super::placement::Coverage;

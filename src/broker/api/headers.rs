@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use chronon_db::catalog::{HEADERS_BYTES_MAX, HEADERS_MAX};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_db::catalog::{HEADERS_BYTES_MAX, HEADERS_MAX};
 
 use super::error::Refused;
 use crate::validate::Field;

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::{Blob, Timestamp};
 pub use chronon_db::events::{
     AttemptDetail, AttemptReport, Cancellation, DeclaredTask, EventOutcome, GroupJobs, GroupLimits,
     JobOptions, NamedLimit, RUN_TIME_BOUNDS, Rate, TaskRuns,
 };
 use chronon_db::events::{BadOption, CancelledEvent, CancelledStage, EventData, EventName, EventStatus};
-use chronon_core::types::{Blob, Timestamp};
 
 use super::error::Refused;
 use super::events::{Fate, ListEvents};

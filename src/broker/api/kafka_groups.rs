@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::Blob;
 use chronon_db::coordinator::{
     CommittedOffset, CoordinatorError, Join, KafkaGroup, MemberRef, TopicPartition,
 };
-use chronon_core::types::Blob;
 
 /// A reply of the coordinator, or its refusal.
 pub type Verdict<T> = Result<T, CoordinatorError>;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::{Blob, GroupId, NodeId};
 use chronon_db::coordinator::{CoordinatorError, Listeners, TopicPartition};
 use chronon_db::events::AppendError;
-use chronon_core::types::{Blob, GroupId, NodeId};
 
 use super::error::Refused;
 use super::topics::KnownTopic;

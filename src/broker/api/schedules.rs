@@ -3,9 +3,9 @@
 use super::events::Fate;
 use super::topics::KnownTopic;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::Blob;
 pub use chronon_db::events::{CatchUp, ScheduleOptions};
 use chronon_db::events::{EventData, JobOptions, Rule};
-use chronon_core::types::Blob;
 
 /// Creates or changes a schedule. An unchanged declaration changes nothing, and a pause stays.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]

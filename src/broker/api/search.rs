@@ -1,8 +1,8 @@
 //! Calls for people who look at events: across topics, with their content, or as they fall due.
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_db::events::{EventName, EventTrail};
 use chronon_core::types::Timestamp;
+use chronon_db::events::{EventName, EventTrail};
 
 use super::events::{Fate, StoredEvent};
 use super::placement::Coverage;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use chronon_db::catalog::{Layout, PARTITIONS_MAX, RestoreMark, Topic};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::{GroupId, Nanos, Op, Protocol, Timestamp};
+use chronon_db::catalog::{Layout, PARTITIONS_MAX, RestoreMark, Topic};
 use chronon_db::events::{EventData, EventOrigin, OptionalFields, PartitionView, TopicConfig};
 use chronon_db::model::{PartitionName, Retention};
-use chronon_core::types::{GroupId, Nanos, Op, Protocol, Timestamp};
 use chronon_status::GroupReport;
 
 use super::error::Refused;

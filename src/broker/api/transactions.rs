@@ -4,9 +4,9 @@
 //! the outcome is unknown, and the cluster finishes or aborts the transaction by itself.
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::Nanos;
 use chronon_db::coordinator::{Link, ProducerEpoch, TopicPartition};
 use chronon_db::events::{EventData, GrantId, Published, Settled};
-use chronon_core::types::Nanos;
 
 use super::consumers::Membership;
 use super::events::{Receipt, event_bytes};

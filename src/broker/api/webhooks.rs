@@ -1,11 +1,11 @@
 //! The call that schedules a webhook without a topic or an endpoint, and the URLs that it takes.
 
-use chronon_db::catalog::ORIGIN_SCHEME;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-pub use chronon_db::events::WebhookTerms;
-use chronon_db::events::{Due, Expires, JobOptions, NAME_BYTES_MAX};
 use chronon_core::types::Blob;
 use chronon_core::types::Nanos;
+use chronon_db::catalog::ORIGIN_SCHEME;
+pub use chronon_db::events::WebhookTerms;
+use chronon_db::events::{Due, Expires, JobOptions, NAME_BYTES_MAX};
 use http::Uri;
 
 use super::{Coverage, Field, Header, KnownTopic, Refused, Replaced, Schedule, ScheduleOptions};

@@ -7,15 +7,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::builtin::{BuiltinQuery, BuiltinView};
-use chronon_db::catalog::CatalogQuery;
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::kernel::{FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
+use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::catalog::CatalogQuery;
 use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery};
 use chronon_db::events::{RecurringView, StagedAckRow, StagedPage, query};
-use chronon_core::kernel::{FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
 use chronon_db::model::PartitionName;
-use chronon_core::types::{GroupId, NodeId, Op, Timestamp};
 
 use crate::api::{
     Backup, CallId, Coverage, INTENT_TOPIC_PREFIX, KnownTopic, LeftOutPartitions, Partition, Refused,

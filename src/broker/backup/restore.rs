@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
-use chronon_db::catalog::PARTITIONS_MAX;
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::Protocol;
+use chronon_db::catalog::PARTITIONS_MAX;
 use chronon_db::events::{
     Compressed, Due, Encoding, Ending, EventData, EventStatus, Expires, PastName, PlacedEvent, Published,
     Refusal, RestoredEvent, command,
 };
-use chronon_core::types::Protocol;
 
 use super::restored_limits::{Demand, with_room};
 use super::{access_backup, kafka_backup, notice_backup, restored_schedules, resume, transaction_backup};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use chronon_db::events::{command, query};
 use chronon_core::kernel::Schema;
-use chronon_db::model::Feature;
 use chronon_core::types::Blob;
+use chronon_db::events::{command, query};
+use chronon_db::model::Feature;
 
 use super::cut::Cut;
 use super::resume;

@@ -9,9 +9,9 @@
 
 use std::sync::Arc;
 
+use chronon_core::types::Timestamp;
 use chronon_db::catalog::RestoreMark;
 use chronon_db::events::{EventData, EventOrigin, Published, Stored, query, view};
-use chronon_core::types::Timestamp;
 
 use crate::api::{BackedUpEvent, KnownTopic, Partition, Refused, RestoreProgress, ResumedTopic};
 use crate::task::{Catch, Context, Next, Step};

@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use chronon_db::catalog::Endpoint;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_db::catalog::Endpoint;
 use chronon_db::events::{
     Ending, EventName, EventStatus, Expires, KeptView, Rule, Source, Stored, query, view,
 };

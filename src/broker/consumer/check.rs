@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_db::events::{EventsView, GrantId, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
+use chronon_db::events::{EventsView, GrantId, query};
 
 use super::joining::Join;
 use crate::task::{Context, Step};

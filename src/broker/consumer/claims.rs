@@ -9,12 +9,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::Order as _;
+use chronon_core::types::Nanos;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_db::events::{
     CLAIM_MAX, Delivery, Disposition, GroupOptions, Settlement, Start, answer, command, query,
 };
-use chronon_core::types::Nanos;
 
 use super::founding::{agreed_options, is_same};
 use super::growth::added_joins;

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::{Delivery, EventsView, GrantId, GroupOptions, Start, Stored};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Op, Timestamp};
+use chronon_db::events::{Delivery, EventsView, GrantId, GroupOptions, Start, Stored};
 
 use super::check::Check;
 use super::joining::Join;

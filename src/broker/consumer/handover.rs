@@ -92,11 +92,11 @@ const USUAL_AGE_MAX: Duration = Duration::from_secs(1);
 mod tests {
     use std::sync::Arc;
 
+    use chronon_core::types::{Blob, Op, Timestamp};
     use chronon_db::catalog::{Layout, Topic};
     use chronon_db::events::{
         Deliveries, Delivery, Due, EventData, EventName, EventsAnswer, GrantId, MemberId, Stored, TopicConfig,
     };
-    use chronon_core::types::{Blob, Op, Timestamp};
 
     use super::{Delivered, Duration, Leased, Patience, Settled, hand_over, nanos};
     use crate::api::Membership;

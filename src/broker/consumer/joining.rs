@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use chronon_core::types::{Hash, Nanos, Op};
 use chronon_db::events::{
     Delivery, EventsView, GrantId, GroupOptions, MemberId, SettleNotes, Start, Stored, command, query,
 };
 use chronon_db::model::PartitionName;
-use chronon_core::types::{Hash, Nanos, Op};
 
 use super::founding;
 use crate::api::{GroupRequest, KnownTopic, Membership, Partition};

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::Nanos;
 use chronon_db::events::{
     AttemptReport, Delivery, Disposition, GrantId, SettleNotes, Settled, Settlement, answer, command, query,
 };
-use chronon_core::types::Nanos;
 
 use crate::api::{Membership, Refused};
 use crate::batches::Batches;

@@ -37,8 +37,8 @@ const FIRST_RETRY: u32 = 2;
 
 #[cfg(test)]
 mod tests {
-    use chronon_db::events::{GrantId, Stored};
     use chronon_core::types::{Op, Timestamp};
+    use chronon_db::events::{GrantId, Stored};
 
     use super::*;
 

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_db::events::{Deliveries, GrantId};
 use chronon_core::types::{Op, Timestamp};
+use chronon_db::events::{Deliveries, GrantId};
 
 use super::delivery_map::DeliveryMap;
 use super::pace::{DeliveryKey, Pace};
@@ -244,8 +244,8 @@ mod tests {
     use std::collections::VecDeque;
     use std::time::Duration;
 
-    use chronon_db::events::{Deliveries, Delivery, GrantId, Stored};
     use chronon_core::types::{Op, Timestamp};
+    use chronon_db::events::{Deliveries, Delivery, GrantId, Stored};
 
     use super::{DeliveryKey, Term, Window};
 

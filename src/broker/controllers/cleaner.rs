@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::{Grace, PartitionView, StablePage, command};
 use chronon_core::types::{GroupId, Hash, Nanos, Timestamp};
+use chronon_db::events::{Grace, PartitionView, StablePage, command};
 
 use crate::api::{LogSettings, Partition};
 use crate::records::Record;

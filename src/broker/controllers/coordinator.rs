@@ -1,7 +1,7 @@
 //! The coordinator's background work: it finishes decided transactions, records heartbeats, and registers this node's addresses.
 
-use chronon_db::coordinator::{CoordinatorCommand, Listeners};
 use chronon_core::node::Freshness;
+use chronon_db::coordinator::{CoordinatorCommand, Listeners};
 
 use crate::api::Refused;
 use crate::coordination;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, Positions, TopicPartition};
-use chronon_db::events::query;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
+use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, Positions, TopicPartition};
+use chronon_db::events::query;
 
 use crate::api::Refused;
 use crate::coordination::holds::{self, Floors};

@@ -1,10 +1,10 @@
 //! Keeps the limits of consumer groups with the partitions that have work.
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{query, view};
-use chronon_db::model::Feature;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
+use chronon_db::events::{query, view};
+use chronon_db::model::Feature;
 
 use crate::portions::{self, ACTION, Turns};
 use crate::task::{Context, Next, Step};

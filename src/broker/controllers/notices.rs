@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::{EventData, NoticePage, Published, Refusal, TopicConfig, command, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
+use chronon_db::events::{EventData, NoticePage, Published, Refusal, TopicConfig, command, query};
 
 use crate::api::{Partition, Refused, error_text};
 use crate::notices::{self, Row};

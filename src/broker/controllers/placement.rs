@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness, Role};
-use chronon_db::placement::{Action, Controller, Observation, PlacementCommand};
 use chronon_core::types::{Monotonic, NodeId};
+use chronon_db::placement::{Action, Controller, Observation, PlacementCommand};
 use chronon_status::placement::observe;
 
 use super::compaction::history;

@@ -14,12 +14,12 @@
 
 use std::sync::Arc;
 
-use chronon_db::catalog::{LayoutCommand, Split};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{KeyHalf, PartitionFacts, answer, command, query};
-use chronon_db::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
+use chronon_db::catalog::{LayoutCommand, Split};
+use chronon_db::events::{KeyHalf, PartitionFacts, answer, command, query};
+use chronon_db::model::PartitionName;
 
 use crate::api::{KnownTopic, Partition};
 use crate::coordination;

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
-use chronon_db::events::{EventsView, query};
 use chronon_core::kernel::Schema;
-use chronon_db::model::Feature;
 use chronon_core::node::{About, Answer, Freshness, Query, QueryAnswer};
 use chronon_core::types::{GroupId, NodeId};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::events::{EventsView, query};
+use chronon_db::model::Feature;
 
 use crate::api::Refused;
 use crate::io::{NodeReply, NodeRequest};

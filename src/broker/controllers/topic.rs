@@ -8,13 +8,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::node::Freshness;
+use chronon_core::types::{GroupId, Op};
+use chronon_db::builtin::BuiltinQuery;
 use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, Summary};
 use chronon_db::events::{query, view};
 use chronon_db::model::{Feature, PartitionName};
-use chronon_core::node::Freshness;
-use chronon_core::types::{GroupId, Op};
 
 use crate::api::{KnownTopic, Refused};
 use crate::report::{GroupSurvey, Report};

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use chronon_core::node::Freshness;
+use chronon_core::types::NodeId;
 use chronon_db::builtin::BuiltinQuery;
 use chronon_db::coordinator::{
     Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, Listeners,
     Summary, TransactionKey, TransactionStep, TransactionView,
 };
-use chronon_core::node::Freshness;
-use chronon_core::types::NodeId;
 
 use crate::access::Viewer;
 use crate::api::{Refused, Verdict};

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::node::Freshness;
 use chronon_db::catalog::access::Action;
 use chronon_db::coordinator::{
     Assigned, Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery,
     Generation, GroupStep, KafkaGroup, TopicPartition,
 };
-use chronon_core::node::Freshness;
 
 use super::client::{ask, execute, summary, unwrap_answer};
 use super::holds;

@@ -10,13 +10,13 @@
 
 use std::sync::Arc;
 
-use chronon_db::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::node::Freshness;
+use chronon_core::types::GroupId;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_db::coordinator::TopicPartition;
 use chronon_db::events::{Encoding, EventsCommand, Hold, HoldChange, LogId, query};
 use chronon_db::model::Retention;
-use chronon_core::node::Freshness;
-use chronon_core::types::GroupId;
 
 use crate::api::{KnownTopic, Partition};
 use crate::shared::Shared;

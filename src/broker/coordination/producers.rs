@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use chronon_core::node::Freshness;
+use chronon_core::types::GroupId;
 use chronon_db::catalog::access::Action;
 use chronon_db::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, KafkaTransaction, Link, Phase,
     ProducerEpoch, TransactionKey, TransactionStep, TransactionView,
 };
-use chronon_core::node::Freshness;
-use chronon_core::types::GroupId;
 
 use super::client::{ask, execute, may_use, summary, take_step, transaction, unwrap_answer};
 use super::groups;

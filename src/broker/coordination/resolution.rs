@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use chronon_core::node::Freshness;
+use chronon_core::types::GroupId;
 use chronon_db::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, Decisions, TransactionView,
 };
 use chronon_db::events::{Encoding, EventsAnswer, EventsCommand};
-use chronon_core::node::Freshness;
-use chronon_core::types::GroupId;
 
 use super::client::{ask, execute};
 use crate::api::Refused;

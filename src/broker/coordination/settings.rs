@@ -1,9 +1,9 @@
 //! Reads and changes the cluster's settings for Kafka clients.
 
+use chronon_core::node::Freshness;
 use chronon_db::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, KafkaSettings,
 };
-use chronon_core::node::Freshness;
 
 use super::client::{ask, execute};
 use crate::api::{ConfigureKafka, LogError, Refused, kafka_setting_texts};

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use chronon_core::types::GroupId;
 use chronon_db::events::{
     BATCH_MAX, EventsAnswer, EventsCommand, MovedEvent, NameHash, Published, Settled, SplitKey, StagedAck,
     StagedPart,
 };
-use chronon_core::types::GroupId;
 
 use crate::api::{Acknowledgement, Partition, Receipt, Refused, Staged, TRANSACT_BYTES_MAX, Transact};
 use crate::format::{Packer, packed};

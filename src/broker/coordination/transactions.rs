@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chronon_core::node::Freshness;
+use chronon_core::types::{GroupId, Hash};
 use chronon_db::coordinator::{
     CoordinatorAnswer, CoordinatorCommand, CoordinatorError, CoordinatorQuery, Phase, PreparedTransaction,
     TransactionKey, TransactionStep, TransactionView,
 };
 use chronon_db::events::{Encoding, EventsAnswer, EventsCommand, Published, Settled};
-use chronon_core::node::Freshness;
-use chronon_core::types::{GroupId, Hash};
 
 use super::client::{ask, execute, may_use, take_step, transaction};
 use super::resolution::complete;

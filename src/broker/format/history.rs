@@ -17,8 +17,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use chronon_core::codec;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_db::events::HistoryObject;
 use chronon_core::types::{ClusterId, ENTRY_HEADER_BYTES, Entry, EntryKind, GroupId, Hash, Op};
+use chronon_db::events::HistoryObject;
 
 use crate::scheduler::id_of;
 use crate::units::{u32_of, u64_of, usize_of};

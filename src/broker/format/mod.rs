@@ -8,10 +8,10 @@ mod secrets;
 #[cfg(test)]
 mod tests;
 
+use chronon_core::types::Blob;
 use chronon_db::events::{
     Encoding, EventData, EventName, EventsCommand, FieldTable, NewEvent, OptionalFields,
 };
-use chronon_core::types::Blob;
 
 pub(crate) use errors::blamed_field;
 pub use meta::unfold;

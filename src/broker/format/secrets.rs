@@ -1,9 +1,9 @@
 //! Hides the headers of scheduled webhooks in an encoded command.
 
 use chronon_core::codec;
+use chronon_core::types::Blob;
 use chronon_db::events::Envelope;
 use chronon_db::model::Form;
-use chronon_core::types::Blob;
 
 use super::meta::HEADERS_KEY;
 use crate::units::usize_of;

@@ -1,11 +1,11 @@
 //! Tests of both forms of optional fields.
 
 use chronon_core::codec;
+use chronon_core::types::Prng;
 use chronon_db::events::{
     CatchUp, Due, Encoding, EventData, EventName, EventsCommand, LogId, ScheduleOptions, ScheduleTerms,
     StagedPart,
 };
-use chronon_core::types::Prng;
 
 use super::meta::HEADERS_KEY;
 use super::{hide_headers_in, packed, unfold, unpack, unreadable_terms};

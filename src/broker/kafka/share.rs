@@ -8,8 +8,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::events::{BATCH_MAX, Disposition, Settlement};
 use chronon_core::types::Nanos;
+use chronon_db::events::{BATCH_MAX, Disposition, Settlement};
 
 use super::codes::Code;
 use crate::api::{Delivered, Membership, Settle, SharePartition, WORKER_LEASE_MAX};

@@ -1,9 +1,9 @@
 //! Creates, configures, grows and truncates logs.
 
+use chronon_core::node::Freshness;
 use chronon_db::catalog::{LayoutCommand, PARTITIONS_MAX};
 use chronon_db::coordinator::KafkaSettings;
 use chronon_db::events::{ProducerView, command, query};
-use chronon_core::node::Freshness;
 
 use crate::access::{Viewer, check_growth, reserve_growth};
 use crate::api::{

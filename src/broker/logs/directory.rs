@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::catalog::access::Action;
 use chronon_core::collections::sorted::Order as _;
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, NodeId};
+use chronon_db::catalog::access::Action;
 
 use super::admin::{create, is_kafka_name};
 use crate::access::Viewer;

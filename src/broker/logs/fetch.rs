@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::events::{LogRun, StablePage};
 use chronon_core::types::{Blob, GroupId};
+use chronon_db::events::{LogRun, StablePage};
 
 use super::scan::{Cursor, Piece, nth};
 use crate::access::Viewer;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorError, CoordinatorQuery, ProducerEpoch};
-use chronon_db::events::{AppendError, RecordBatch, RecordChange, answer, command};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
+use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorError, CoordinatorQuery, ProducerEpoch};
+use chronon_db::events::{AppendError, RecordBatch, RecordChange, answer, command};
 
 use super::changes::change_elsewhere;
 use crate::access::Viewer;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use chronon_db::events::{LogRun, Stored};
 use chronon_core::types::GroupId;
+use chronon_db::events::{LogRun, Stored};
 
 use crate::records::Record;
 use crate::shared::CachedEntry;

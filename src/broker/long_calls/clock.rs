@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{Activity, query};
-use chronon_db::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::Timestamp;
+use chronon_db::events::{Activity, query};
+use chronon_db::model::PartitionName;
 
 use crate::api::{AdvanceClock, ClusterTime, Field, Refused};
 use crate::shared::Shared;

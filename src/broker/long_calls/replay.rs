@@ -7,10 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::types::Timestamp;
 use chronon_db::builtin::BuiltinQuery;
 use chronon_db::events::{KeptFrom, KeptView, query, view};
 use chronon_db::model::Retention;
-use chronon_core::types::Timestamp;
 
 use crate::api::{
     CallId, Coverage, Item, Partition, Refused, Replay, StoredEvent, SyncPartition, Tail, delivery_bytes,

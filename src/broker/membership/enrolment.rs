@@ -7,9 +7,9 @@
 //! The catalog refuses an id that is in the map with another address, or that is not above the highest that has
 //! left. The machine then proposes another.
 
+use chronon_core::types::{Hash, Nanos, NodeId};
 use chronon_db::catalog::access::{AccessCommand, Identity};
 use chronon_db::placement::{Change, Map, NodeState, PlacementCommand};
-use chronon_core::types::{Hash, Nanos, NodeId};
 
 use super::PlanError;
 

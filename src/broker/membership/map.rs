@@ -1,8 +1,8 @@
 //! Plans the changes of the placement map. The placement controller then moves the replicas.
 
 use chronon_core::collections::sorted::SortedSet;
-use chronon_db::placement::{Change, Map, NodeState, PlacementCommand, PlacementError};
 use chronon_core::types::GroupId;
+use chronon_db::placement::{Change, Map, NodeState, PlacementCommand, PlacementError};
 use chronon_status::StatusReport;
 use chronon_status::placement::extent;
 

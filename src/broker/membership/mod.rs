@@ -11,8 +11,8 @@ mod rebuild;
 #[cfg(test)]
 mod tests;
 
-use chronon_db::placement::PlacementError;
 use chronon_core::types::{GroupId, NodeId};
+use chronon_db::placement::PlacementError;
 
 use crate::api::Refused;
 pub use attempt::{Attempt, Nodes};

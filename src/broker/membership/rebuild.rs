@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use chronon_core::node::{NodeFacts, RepairRequest, ReplicaFacts};
-use chronon_db::placement::Members;
 use chronon_core::types::{Epoch, GroupId, NodeId, Op};
+use chronon_db::placement::Members;
 
 use super::PlanError;
 

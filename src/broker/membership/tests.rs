@@ -4,8 +4,8 @@ use std::assert_matches;
 use std::convert::Infallible;
 
 use chronon_core::node::AdminRequest;
-use chronon_db::placement::{Change, Map, NodeEntry, PlacementError};
 use chronon_core::types::{GroupId, MembershipChange, NodeId};
+use chronon_db::placement::{Change, Map, NodeEntry, PlacementError};
 use chronon_status::{GroupReport, MemberReport};
 
 use super::{

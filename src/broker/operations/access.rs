@@ -3,11 +3,11 @@
 use std::ops::Bound;
 use std::time::Duration;
 
+use chronon_core::collections::sorted::Order as _;
+use chronon_core::types::NodeId;
 use chronon_db::catalog::access::{
     AccessAnswer, AccessCommand, AccessError, Allotment, Identity, JwtIssuer, Token, TokenId,
 };
-use chronon_core::collections::sorted::Order as _;
-use chronon_core::types::NodeId;
 
 use crate::access::{Viewer, refresh};
 use crate::api::{

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::events::{EventName, EventStatus, FateReport, query};
 use chronon_core::node::Freshness;
+use chronon_db::events::{EventName, EventStatus, FateReport, query};
 
 use super::ids::{self, DESCRIBED_MAX};
 use crate::api::{CallId, DescribeEvents, Described, Fate, Item, Obstacle, Partition, WatchEvent};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::SortedMap;
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_db::events::query;
 
 use super::groups;

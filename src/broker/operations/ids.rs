@@ -7,11 +7,11 @@ use std::iter::successors;
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{Order as _, SortedSet};
+use chronon_core::types::Timestamp;
 use chronon_db::events::{
     BATCH_MAX, Due, EventData, EventName, EventState, EventStatus, EventsError, Expires, FateReport,
     Published, SplitKey, Stored, answer, command, query,
 };
-use chronon_core::types::Timestamp;
 
 use super::page::Found;
 use crate::api::{

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use chronon_db::catalog::{LayoutCommand, LayoutError, PARTITIONS_MAX};
 use chronon_core::collections::sorted::SortedSet;
+use chronon_db::catalog::{LayoutCommand, LayoutError, PARTITIONS_MAX};
 
 use super::topics::prepare_partitions;
 use crate::access::{Viewer, reserve_growth};

@@ -1,8 +1,8 @@
 //! The calls that only tasks need: their declaration, a comparison with an earlier call, and the counts of runs.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::{DeclaredTask, TASK_KEY, TaskRuns, command};
 use chronon_core::node::Freshness;
+use chronon_db::events::{DeclaredTask, TASK_KEY, TaskRuns, command};
 
 use super::{fates, groups, ids};
 use crate::api::{CallId, CompareEvent, Comparison, DeclareTasks, DescribeTasks, GroupTasks, Refused};

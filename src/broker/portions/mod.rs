@@ -13,8 +13,8 @@ mod division;
 mod plan;
 mod turns;
 
-use chronon_db::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedSet;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_db::events::{
     Amount, Direction, Holdings, LOANS_PAGE, Moved, MovedPortion, PortionChange, Scope, command, query,
 };

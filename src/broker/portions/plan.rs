@@ -1,7 +1,7 @@
 //! The plan of a round for one scope. Each list that enters or leaves is in the order of the partitions' positions.
 
-use chronon_db::events::{Amount, Holding, MovedPortion, Scope};
 use chronon_core::types::Nanos;
+use chronon_db::events::{Amount, Holding, MovedPortion, Scope};
 
 use super::division::{self, Limit, Reach, Stock};
 use super::turns::{Claimant, Turn};

@@ -1,7 +1,7 @@
 //! The encoding of one record and its headers.
 
-use chronon_db::events::RecordParts;
 use chronon_core::types::Blob;
+use chronon_db::events::RecordParts;
 
 use crate::units::{signed, u64_of};
 

@@ -1,8 +1,8 @@
 use std::io::Write;
 
 use bytes::Bytes;
-use chronon_db::events::Due;
 use chronon_core::types::Hash;
+use chronon_db::events::Due;
 
 use super::batch::{HEADER_BYTES, Header};
 use super::*;

@@ -3,8 +3,8 @@
 //! All times are milliseconds since the Unix epoch.
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_db::events::{EarlyDue, EventData, Rule, ScheduleTerms};
 use chronon_core::types::{CLOCK_JUMP_MAX, Hash};
+use chronon_db::events::{EarlyDue, EventData, Rule, ScheduleTerms};
 
 use super::{instants, label};
 use crate::api::{CatchUp, Field, Refused, ScheduleOptions};

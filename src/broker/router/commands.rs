@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::{EventsCommand, MemberId, SettleNotes};
-use chronon_db::model::PartitionName;
 use chronon_core::node::{Answer, Request};
 use chronon_core::session::{Session, Step};
 use chronon_core::types::{Blob, ClientId, GroupId, NodeId, Op};
+use chronon_db::events::{EventsCommand, MemberId, SettleNotes};
+use chronon_db::model::PartitionName;
 use chronon_status::CLOCKS_DISAGREE;
 
 use super::{Job, Router, Silence, describe, stall_reason};

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::builtin::BuiltinQuery;
 use chronon_core::codec;
 use chronon_core::kernel::{FreezeId, FreezeRequest};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, NodeId};
+use chronon_db::builtin::BuiltinQuery;
 
 use super::Router;
 use crate::api::CallId;

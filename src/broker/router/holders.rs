@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::node::Role;
-use chronon_db::placement::Map;
 use chronon_core::types::{GroupId, NodeId, Op};
+use chronon_db::placement::Map;
 use chronon_status::GroupReport;
 
 use super::Router;

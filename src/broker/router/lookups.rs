@@ -12,14 +12,14 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
 use chronon_core::engine::{At, LogLookup, LookupResult};
-use chronon_db::events::{EventsView, query};
 use chronon_core::node::{About, Freshness, Query, QueryAnswer};
 use chronon_core::types::slices::{Excerpt, ExcerptRequest, ItemPlace, ItemRun};
 use chronon_core::types::{GroupId, NodeId, Op};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::events::{EventsView, query};
 
 use super::{Job, Router, Silence, describe};
 use crate::io::{NodeReply, NodeRequest};

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::HistoryObject;
 use chronon_core::types::{Blob, GroupId};
+use chronon_db::events::HistoryObject;
 
 use super::Router;
 use super::lookups::LookupJob;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use chronon_db::builtin::BuiltinError;
 use chronon_core::codec;
+use chronon_core::types::{GroupId, Op};
+use chronon_db::builtin::BuiltinError;
 use chronon_db::events::{
     Declaration, Encoding, EventData, EventName, EventsAnswer, EventsCommand, EventsError, FieldTable,
     RecurringView, ScheduleGuard, SchedulePage, ScheduleRole, query,
 };
 use chronon_db::model::PartitionName;
-use chronon_core::types::{GroupId, Op};
 
 use super::identity::identify;
 use crate::api::{CatchUp, Partition, Refused};

@@ -6,8 +6,8 @@
 //! A topic takes no schedule from a user while its restore runs, because the backup may hold the same occurrences
 //! in another partition.
 
-use chronon_db::events::{EventData, EventOrigin};
 use chronon_core::types::{Hash, Nanos, Timestamp};
+use chronon_db::events::{EventData, EventOrigin};
 
 use crate::units::millis;
 

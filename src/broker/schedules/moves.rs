@@ -19,10 +19,10 @@
 //! * No call changes a schedule before its move has ended.
 //! * A `Leaving` or `Standby` record asks for a plan, which makes the planner finish an interrupted move.
 
+use chronon_core::types::Op;
 use chronon_db::events::{
     Declaration, EarlyDue, EventData, EventsCommand, RecurringView, Rule, ScheduleRole, Transfer,
 };
-use chronon_core::types::Op;
 
 use super::definition::{Definition, Revised, command_if, revise};
 use super::occurrence_ids::{IdCopy, answering_siblings, event_view};

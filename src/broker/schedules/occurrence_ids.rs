@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
+use chronon_core::types::{GroupId, Timestamp};
 use chronon_db::builtin::BuiltinQuery;
 use chronon_db::events::{
     EventName, EventState, EventStatus, EventView, MovedEvent, NameHash, PastEnd, PastName, TopicConfig,
     command, query, view,
 };
-use chronon_core::types::{GroupId, Timestamp};
 
 use super::definition::Definition;
 use super::records::partition_of_schedule;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
-use chronon_db::events::{EventData, NameHash, RecurringView, ScheduleGuard, ScheduleRole};
 use chronon_core::types::GroupId;
+use chronon_db::events::{EventData, NameHash, RecurringView, ScheduleGuard, ScheduleRole};
 
 use super::definition::{find_schedule, schedule_page};
 use super::identity::identify;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::catalog::access::AccessState;
 use chronon_core::kernel::Schema;
+use chronon_db::catalog::access::AccessState;
 use chronon_db::model::Feature;
 
 /// A copy of the catalog's access state.

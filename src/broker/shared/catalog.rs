@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use chronon_db::catalog::{PARTITIONS_MAX, Topic, TopicEntry};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::types::{GroupId, Op};
+use chronon_db::catalog::{PARTITIONS_MAX, Topic, TopicEntry};
 use chronon_db::events::{EventData, EventRef};
 use chronon_db::model::PartitionName;
-use chronon_core::types::{GroupId, Op};
 
 use crate::api::{KnownTopic, Partition, routing_key};
 use crate::config::{Config, KeyHash};
@@ -232,9 +232,9 @@ fn original_position(topic: &KnownTopic, key_hash: impl FnOnce() -> u64) -> u32 
 mod tests {
     use std::sync::Arc;
 
+    use chronon_core::types::{GroupId, Op};
     use chronon_db::catalog::{Layout, Topic};
     use chronon_db::events::TopicConfig;
-    use chronon_core::types::{GroupId, Op};
 
     use super::{Catalog, KeyHash, KnownTopic, Placement};
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use chronon_core::kernel::Schema;
+use chronon_core::types::{GroupId, Op};
 use chronon_db::model::Feature;
 use chronon_db::placement::{GroupEntry, Map, NodeReport};
-use chronon_core::types::{GroupId, Op};
 use chronon_status::CutOff;
 
 use super::Shared;

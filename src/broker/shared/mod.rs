@@ -17,10 +17,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::types::{GroupId, Nanos, NodeId, Timestamp};
 use chronon_db::coordinator::Listeners;
 use chronon_db::events::{Delivery, Published};
 use chronon_db::model::PartitionName;
-use chronon_core::types::{GroupId, Nanos, NodeId, Timestamp};
 
 use crate::api::{Acknowledgement, CallId, Partition, Refused};
 use crate::config::Config;

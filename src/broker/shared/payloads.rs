@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::{
-    Compressed, EventData, EventsCommand, ExcerptContent, FieldTable, PublishedEvents, RecordBatch, Stored,
-};
 use chronon_core::kernel::commands;
 use chronon_core::types::slices::{EXCERPT_RUNS_MAX, Excerpt, ItemPlace, ItemRun};
 use chronon_core::types::{Blob, Entry, GroupId, Op, Timestamp};
+use chronon_db::events::{
+    Compressed, EventData, EventsCommand, ExcerptContent, FieldTable, PublishedEvents, RecordBatch, Stored,
+};
 
 use crate::api::{DeliveredEvent, Refused};
 use crate::format;

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{Delivery, EventsAnswer};
 use chronon_core::types::GroupId;
+use chronon_db::events::{Delivery, EventsAnswer};
 
 use crate::api::Membership;
 use crate::scheduler::{Outcome, Waiter};

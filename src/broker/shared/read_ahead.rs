@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use chronon_db::events::LogRun;
 use chronon_core::types::GroupId;
+use chronon_db::events::LogRun;
 
 use crate::scheduler::{Outcome, Scheduler, Waiter};
 

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use chronon_db::catalog::access::Quota;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_db::catalog::access::Quota;
 use chronon_db::model::PartitionName;
 
 use super::bucket::Bucket;

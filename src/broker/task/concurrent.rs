@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
-use chronon_db::events::EventsAnswer;
 use chronon_core::kernel::{FreezeAnswer, FreezeRequest};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::events::EventsAnswer;
 
 use super::journal::{Context, Next, Patience, Step, Value};
 use super::requests::{WRONG_OUTCOME, decoded_answer, encoded, refused};

@@ -3,9 +3,9 @@
 use std::iter;
 use std::sync::Arc;
 
-use chronon_db::events::{EventData, Stored};
 use chronon_core::types::slices::ItemRun;
 use chronon_core::types::{Entry, GroupId, Op, Timestamp};
+use chronon_db::events::{EventData, Stored};
 
 use super::journal::Value;
 use super::requests::{WRONG_OUTCOME, refused};

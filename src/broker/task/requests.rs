@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
-use chronon_db::catalog::CatalogError;
 use chronon_core::codec::wire::{Decode, Encode};
 use chronon_core::codec::{self, CodecError};
-use chronon_db::events::{EventsAnswer, EventsError};
 use chronon_core::node::{AdminRequest, Answer, Freshness};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
+use chronon_db::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
+use chronon_db::catalog::CatalogError;
+use chronon_db::events::{EventsAnswer, EventsError};
 
 use super::journal::{Catch, Context, Next, Patience, Step, Value};
 use crate::api::{CallId, Item, Membership, Refused, error_text};

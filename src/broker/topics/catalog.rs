@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use chronon_core::codec;
+use chronon_core::collections::sorted::SortedMap;
+use chronon_core::node::Freshness;
+use chronon_core::types::{GroupId, NODE_REPLICAS_MAX, Op};
 use chronon_db::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_db::catalog::{
     CatalogCommand, CatalogError, CatalogQuery, ChangeAnswer, LayoutCommand, LayoutError, PARTITIONS_MAX,
     Topic, TopicChange, TopicEntry,
 };
-use chronon_core::codec;
-use chronon_core::collections::sorted::SortedMap;
 use chronon_db::events::{NAME_BYTES_MAX, TopicConfig};
 use chronon_db::model::PartitionName;
-use chronon_core::node::Freshness;
 use chronon_db::placement::PlacementError;
-use chronon_core::types::{GroupId, NODE_REPLICAS_MAX, Op};
 
 use super::schema::seek_newest_schema;
 use crate::api::{Field, KnownTopic, Refused, error_text};

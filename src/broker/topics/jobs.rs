@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use chronon_db::events::{GroupLimits, Share, WORKLOAD_PARTITIONS_MAX, Workload, command, query};
-use chronon_db::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
+use chronon_db::events::{GroupLimits, Share, WORKLOAD_PARTITIONS_MAX, Workload, command, query};
+use chronon_db::model::PartitionName;
 
 use super::partition::command;
 use super::queries::{TypedQuery, ask, ask_group};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use chronon_db::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::{Blob, GroupId};
+use chronon_db::builtin::BuiltinQuery;
 use chronon_db::coordinator::TopicPartition;
 use chronon_db::events::{Encoding, EventsAnswer, HoldChange, LogId, LogRead, StablePage, command, query};
-use chronon_core::types::{Blob, GroupId};
 
 use super::catalog::{existing, find};
 use super::partition::{TypedCommand, answer_to, current, lacks_partition, open_all};

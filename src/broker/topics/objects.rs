@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use chronon_db::events::{HistoryCommand, HistoryObject, UnusedObjects, command, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
+use chronon_db::events::{HistoryCommand, HistoryObject, UnusedObjects, command, query};
 
 use super::partition::group_command;
 use super::queries::ask_group;

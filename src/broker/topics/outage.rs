@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use chronon_db::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::SortedSet;
+use chronon_core::types::GroupId;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_db::events::EventsQuery;
 use chronon_db::model::PartitionName;
-use chronon_core::types::GroupId;
 
 use crate::api::{CallId, Coverage, KnownTopic, Partition, Refused};
 use crate::task::{Context, Patience, Step};

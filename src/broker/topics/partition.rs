@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use chronon_db::builtin::BuiltinError;
-use chronon_db::catalog::Topic;
 use chronon_core::codec;
 use chronon_core::collections::sorted::SortedSet;
+use chronon_core::types::{Blob, GroupId, Op};
+use chronon_db::builtin::BuiltinError;
+use chronon_db::catalog::Topic;
 use chronon_db::events::{Encoding, EventsAnswer, EventsCommand, EventsError, Request, answer, command};
 use chronon_db::model::PartitionName;
-use chronon_core::types::{Blob, GroupId, Op};
 
 use super::catalog::existing;
 use super::schema::seek_newest_schema;

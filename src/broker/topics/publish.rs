@@ -4,12 +4,12 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::types::Blob;
 use chronon_db::events::{
     BATCH_MAX, Encoding, Envelope, EventData, EventName, MovedEvent, NAME_BYTES_MAX, NameHash,
     OptionalFields, PackedEvents, Published, PublishedEvents, RestoredEvent, ScheduleGuard, SplitKey,
     command, query, view,
 };
-use chronon_core::types::Blob;
 
 use super::partition::{addressed_to, execute};
 use super::queries::{ask, ask_all};

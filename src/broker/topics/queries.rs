@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use chronon_core::node::Freshness;
+use chronon_core::types::{GroupId, Op};
 use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_db::events::{EventsQuery, EventsView, GroupView, PartitionView, Request, query};
 use chronon_db::model::PartitionName;
-use chronon_core::node::Freshness;
-use chronon_core::types::{GroupId, Op};
 
 use crate::api::{Partition, Refused};
 use crate::task::{Context, Patience, Step, Value};

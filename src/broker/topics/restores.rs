@@ -1,7 +1,7 @@
 //! Creates the topics of a restore, and changes the mark that they have until it ends.
 
-use chronon_db::catalog::{ChangeAnswer, LayoutError, RestoreMark, TopicChange};
 use chronon_core::types::Protocol;
+use chronon_db::catalog::{ChangeAnswer, LayoutError, RestoreMark, TopicChange};
 
 use super::catalog::{changed_entry, check_new, remember, submit};
 use crate::task::{Context, Step, refused};

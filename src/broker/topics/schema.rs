@@ -8,11 +8,11 @@
 //! Placement may move a group to any node, so there the members are not enough. The catalog gets
 //! a schema once all nodes support it, and the other groups follow the catalog.
 
-use chronon_db::events::{EventData, query};
 use chronon_core::kernel::Schema;
-use chronon_db::model::Feature;
 use chronon_core::node::{AdminOp, AdminRequest, Answer, Freshness};
 use chronon_core::types::GroupId;
+use chronon_db::events::{EventData, query};
+use chronon_db::model::Feature;
 
 use super::queries::ask_group;
 use crate::api::Refused;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use chronon_db::catalog::PARTITIONS_MAX;
 use chronon_core::types::GroupId;
+use chronon_db::catalog::PARTITIONS_MAX;
 
 use super::catalog::{list, named_or_all};
 use crate::api::{KnownTopic, Partition, Refused, Selected};

@@ -13,8 +13,8 @@
 
 use std::sync::Arc;
 
-use chronon_db::catalog::{LayoutCommand, Split};
 use chronon_core::collections::sorted::SortedMap;
+use chronon_db::catalog::{LayoutCommand, Split};
 use chronon_db::events::{Encoding, EventsCommand, GroupView, InheritedGroup, query};
 use chronon_db::model::{PartitionName, Retention};
 

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use chronon_db::catalog::Endpoint;
 use chronon_core::collections::sorted::Order as _;
+use chronon_db::catalog::Endpoint;
 use chronon_db::events::{GroupOptions, Start};
 
 use crate::api::{Field, GroupLimits, Hosts, KnownTopic, Refused, SetFilteredEndpoint};

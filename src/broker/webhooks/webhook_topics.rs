@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use chronon_db::events::EventName;
 use chronon_core::types::Hash;
+use chronon_db::events::EventName;
 use chronon_text::shell_word;
 
 use super::endpoints;

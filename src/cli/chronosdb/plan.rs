@@ -4,8 +4,8 @@
 
 use std::ops::RangeInclusive;
 
-use chronon_db::events::TopicConfig;
 use chronon_core::types::Nanos;
+use chronon_db::events::TopicConfig;
 
 use super::flags::{self, Treatment};
 use super::syntax::{Values, integer};

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use chronon_db::catalog::access::TokenId;
 use chronon_core::node::Freshness;
 use chronon_core::types::{Hash, NodeId};
+use chronon_db::catalog::access::TokenId;
 use chronon_server::net::peer_resolver::Place;
 use chronon_text::format_span;
 use chronon_wire::status::StatusReport;

@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 use chronon_broker::api::NodeChange;
 use chronon_broker::membership::{self, PlanError};
 use chronon_core::node::{AdminOp, AdminRequest, Freshness};
-use chronon_db::placement::{Change, Map, PlacementError};
 use chronon_core::types::{GroupId, NodeId};
+use chronon_db::placement::{Change, Map, PlacementError};
 use clap::{Args, Subcommand};
 use serde_json::json;
 

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use chronon_broker::membership::{GroupRebuild, PlanError, plan_rebuild};
-use chronon_db::catalog::{ChangeAnswer, TopicChange};
 use chronon_core::node::{Freshness, RepairRequest};
-use chronon_db::placement::Map;
 use chronon_core::types::{GroupId, NodeId};
+use chronon_db::catalog::{ChangeAnswer, TopicChange};
+use chronon_db::placement::Map;
 use clap::Args;
 use serde_json::json;
 

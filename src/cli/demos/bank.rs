@@ -1,9 +1,9 @@
 //! `chronon bank`: a client of the demo bank, whose transfers never create or lose money.
 
-use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::demos::bank::{BankAnswer, BankCommand, BankError};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use clap::{Args, Subcommand};
 use serde_json::json;
 

@@ -1,8 +1,8 @@
 //! `chronon kv`: a client of the demo key-value store, whose keys are linearizable registers.
 
-use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::types::{Blob, GroupId};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_text::escape_line;
 use clap::{Args, Subcommand};
 use serde_json::json;

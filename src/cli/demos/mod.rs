@@ -6,10 +6,10 @@ pub(super) mod post;
 
 use anyhow::Context as _;
 use chronon_client::ClientError;
-use chronon_db::builtin::BuiltinError;
 use chronon_core::codec;
 use chronon_core::codec::wire::{Decode, Encode};
 use chronon_core::types::{Blob, GroupId};
+use chronon_db::builtin::BuiltinError;
 
 use crate::args::NodesArgs;
 

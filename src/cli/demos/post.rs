@@ -1,9 +1,9 @@
 //! `chronon post`: a client of the demo post office, which sends HTTP POSTs as side effects.
 
-use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::demos::post::{Letter, PostAnswer, PostCommand};
 use chronon_core::kernel::{ATTEMPTS_MAX, Retry, SideEffectId};
 use chronon_core::types::{Blob, GroupId};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use clap::{Args, Subcommand};
 use serde_json::json;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chronon_db::model::Retention;
 use chronon_core::types::Protocol;
+use chronon_db::model::Retention;
 use chronon_text::format_span;
 use clap::{Args, Subcommand};
 use serde_json::json;

@@ -17,8 +17,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use chronon_db::events::TopicConfig;
 use chronon_core::types::{GroupInit, NodeId, Protocol};
+use chronon_db::events::TopicConfig;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use serde_json::json;

@@ -9,13 +9,13 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use chronon_client::{Connector, Reader};
-use chronon_db::builtin::{BuiltinQuery, BuiltinView};
-use chronon_db::catalog::CatalogQuery;
 use chronon_core::codec;
-use chronon_db::events::EventsQuery;
 use chronon_core::kernel::SideEffectId;
 use chronon_core::node::{About, Freshness, Query, QueryAnswer};
 use chronon_core::types::{Blob, GroupId, Hash};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::catalog::CatalogQuery;
+use chronon_db::events::EventsQuery;
 
 use super::survey::Survey;
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use anyhow::Context;
 use chronon_broker::membership::map_command;
-use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::codec;
 use chronon_core::node::{Freshness, Role};
-use chronon_db::placement::{Change, MapQuery, MapView, PlacementError};
 use chronon_core::types::{Blob, GroupId};
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
+use chronon_db::placement::{Change, MapQuery, MapView, PlacementError};
 use chronon_wire::status::StatusReport;
 
 use super::kinds;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use chronon_client::{ClientError, Connector};
 use chronon_core::node::Role;
-use chronon_db::placement::Map;
 use chronon_core::types::Protocol;
+use chronon_db::placement::Map;
 use chronon_wire::status::{ConsensusReport, GroupReport, PeerReport, StatusReport};
 
 use crate::args::NodesArgs;

@@ -8,9 +8,9 @@ use std::fmt;
 use std::time::Duration;
 
 use chronon_core::kernel::Schema;
-use chronon_db::model::Feature;
 use chronon_core::node::Role;
 use chronon_core::types::CLOCK_JUMP_MAX;
+use chronon_db::model::Feature;
 use chronon_wire::status::{AHEAD_TOLD, GroupReport, StatusReport};
 use serde_json::{Value, json};
 

@@ -10,12 +10,12 @@ use crate::engine::perfect_disk::PerfectDisk;
 use crate::engine::{DiskOp, EngineConfig, FileId, Identity, LookupResult, format};
 use crate::kernel::{Attempt, ChrApplication, Command, Halt, Outcome};
 use crate::node::{
-    Answer, HaltReason, Limits, Node, NodeConfig, NodeEffect, NodeInput, PeerMessage, QueryAnswer,
-    Reply, Request, Role, Route, Timeouts, WorkAnswer,
+    Answer, HaltReason, Limits, Node, NodeConfig, NodeEffect, NodeInput, PeerMessage, QueryAnswer, Reply,
+    Request, Role, Route, Timeouts, WorkAnswer,
 };
 use crate::types::{
-    Archiving, ClientId, ClusterId, GroupId, GroupInit, Monotonic, NodeId, Now,
-    SessionId, Wall, u64_of, usize_of,
+    Archiving, ClientId, ClusterId, GroupId, GroupInit, Monotonic, NodeId, Now, SessionId, Wall, u64_of,
+    usize_of,
 };
 
 pub const CLUSTER: ClusterId = ClusterId::new(7);

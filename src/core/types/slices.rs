@@ -134,13 +134,7 @@ impl Excerpt {
 
 impl Slicer {
     /// Returns the part of a slice that belongs to `wanted`, given the slice's data and side.
-    pub fn excerpt(
-        self,
-        wanted: ItemRun,
-        at: Timestamp,
-        slice: &Slice,
-        [data, side]: [Bytes; 2],
-    ) -> Excerpt {
+    pub fn excerpt(self, wanted: ItemRun, at: Timestamp, slice: &Slice, [data, side]: [Bytes; 2]) -> Excerpt {
         let first = ItemPlace { item: slice.items.start, ..wanted.first };
         let run = ItemRun { first, count: slice.items.end.saturating_sub(first.item) };
         let mut excerpt = Excerpt { run, at, kind: slice.kind, data: Blob(data), side: Blob(side) };

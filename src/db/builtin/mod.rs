@@ -10,16 +10,16 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::catalog::{Catalog, CatalogError, CatalogState};
+use crate::events::{Events, EventsError, EventsState};
+use crate::model::Feature;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::demos::bank::{Bank, BankError, BankState};
 use chronon_core::demos::post::{Post, PostError, PostState};
 use chronon_core::demos::register::{RegisterError, RegisterState, Registers};
-use crate::events::{Events, EventsError, EventsState};
 use chronon_core::kernel::runs::{Needs, Tiered, Upcoming};
 use chronon_core::kernel::{
     ApplyContext, ChrApplication, Chunk, Cursor, Event, FreezeRequest, QueryContext, Schema,
 };
-use crate::model::Feature;
 use chronon_core::types::slices::{ExcerptRequest, Slicer};
 use chronon_core::types::{GroupInit, Op, TimeReset, Timestamp};
 pub use format::{BuiltinQuery, BuiltinView};

@@ -7,9 +7,9 @@ use alloc::string::String;
 use super::groups::GroupKey;
 use super::layout::{LayoutCommand, LayoutError, RestoreMark, TopicEntry};
 use super::{CatalogCommand, CatalogError, CatalogState, Endpoint, Topic};
+use crate::events::GroupOptions;
 use chronon_core::codec;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use crate::events::GroupOptions;
 use chronon_core::types::{Hash, Protocol, Timestamp};
 
 /// Unstable: a change of one topic. Its answer is a [`ChangeAnswer`].
@@ -243,7 +243,7 @@ fn hash_of(topic: &Topic) -> Hash {
 mod tests {
     use super::{CatalogCommand, CatalogError, CatalogState, ChangeAnswer, TopicChange, codec};
     use crate::events::TopicConfig;
-    
+
     use crate::model::Feature;
     use chronon_core::types::Timestamp;
 

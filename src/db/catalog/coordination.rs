@@ -3,10 +3,10 @@
 use alloc::string::String;
 
 use super::{CatalogState, Topic};
-use chronon_core::collections::PersistentMap;
 use crate::coordinator::{Cluster, Coordinated, CoordinatorCommand, CoordinatorQuery, TopicPartition};
 use crate::model::Feature;
 use crate::placement::Map;
+use chronon_core::collections::PersistentMap;
 use chronon_core::types::{GroupId, Timestamp};
 
 struct Surroundings<'a>(&'a PersistentMap<String, Topic>, &'a Map);

@@ -8,10 +8,10 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::catalog::CatalogError;
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::{GroupOptions, Mode, Start};
-use chronon_core::kernel::Schema;
 use crate::model::{EndpointSecrets, Feature};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::kernel::Schema;
 use chronon_core::types::{Nanos, u64_of};
 
 /// An endpoint of a topic.

@@ -7,8 +7,8 @@ use alloc::string::String;
 use core::ops::Bound;
 
 use super::{CatalogError, CatalogState};
-use chronon_core::codec;
 use crate::events::GroupOptions;
+use chronon_core::codec;
 
 /// The number of a topic, and the name of its consumer group.
 pub(super) type GroupKey = (u32, String);
@@ -58,9 +58,9 @@ mod tests {
     use alloc::vec::Vec;
 
     use crate::catalog::{CatalogCommand, CatalogError, CatalogState, ChangeAnswer, TopicChange};
-    use chronon_core::codec;
     use crate::events::{GroupOptions, Mode, Start, TopicConfig};
-    
+    use chronon_core::codec;
+
     use crate::model::Feature;
     use chronon_core::types::{Nanos, Timestamp};
 
@@ -84,8 +84,7 @@ mod tests {
 
     #[test]
     fn the_first_options_of_a_group_hold_until_it_or_its_topic_is_deleted() {
-        let state =
-            &mut CatalogState { schema: Feature::TaggedForm.first_schema(), ..Default::default() };
+        let state = &mut CatalogState { schema: Feature::TaggedForm.first_schema(), ..Default::default() };
         state.create("a".into(), 2, TopicConfig::default()).unwrap();
         assert_eq!(found(state, Mode::Ordered), Err(CatalogError::Malformed));
         state.schema = Feature::SafeDefaults.first_schema();

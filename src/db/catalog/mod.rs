@@ -30,20 +30,20 @@ use core::ops::Bound;
 
 use bytes::Bytes;
 
-use chronon_core::codec;
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::collections::PersistentMap;
 use crate::coordinator::{self, Coordinator};
 use crate::events::{GroupOptions, NAME_BYTES_MAX, TopicConfig, check_name};
-use chronon_core::kernel::{
-    ApplyContext, ChrApplication, Chunk, Cursor, Event, NoRows, QueryContext, Schema, read_rows, write_rows,
-};
 use crate::model::Feature;
 use crate::placement::{Map, MapQuery, MapView};
-use chronon_core::types::{GroupInit, NodeId, TimeReset, Timestamp, u64_of};
 use access::{AccessPage, AccessQuery, AccessState};
 #[doc(hidden)]
 pub use change::{ChangeAnswer, TopicChange};
+use chronon_core::codec;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
+use chronon_core::kernel::{
+    ApplyContext, ChrApplication, Chunk, Cursor, Event, NoRows, QueryContext, Schema, read_rows, write_rows,
+};
+use chronon_core::types::{GroupInit, NodeId, TimeReset, Timestamp, u64_of};
 use endpoint::ENDPOINTS_MAX;
 pub use endpoint::{
     ENDPOINT_GROUP_PREFIX, Endpoint, HEADERS_BYTES_MAX, HEADERS_MAX, ORIGIN_SCHEME, TOPIC_SCHEME,

@@ -1,8 +1,8 @@
 //! The catalog's part in rebuilds, which may lose the end of its own log or of another group's.
 
 use super::{CatalogState, NUMBERS_MAX};
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::model::{Feature, IDS_SKIPPED, NUMBERS_SKIPPED};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Nanos, Timestamp};
 
 /// The snapshot's record of the last rebuild.

@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 
 use super::{Catalog, CatalogCommand, CatalogError, CatalogState, Endpoint, Topic};
 use crate::events::TopicConfig;
-use chronon_core::kernel::{ChrApplication, Cursor, Schema};
 use crate::model::EndpointSecrets;
+use chronon_core::kernel::{ChrApplication, Cursor, Schema};
 use chronon_core::types::Nanos;
 
 #[test]

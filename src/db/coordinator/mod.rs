@@ -24,9 +24,9 @@ mod views;
 use alloc::string::String;
 use core::ops::Bound;
 
+use crate::model::NUMBERS_SKIPPED;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
-use crate::model::NUMBERS_SKIPPED;
 use chronon_core::types::{GroupId, TimeReset, Timestamp, usize_of};
 pub use commands::{
     CommittedOffset, CoordinatorCommand, GroupStep, Join, Link, Listeners, MemberRef, ProducerEpoch,

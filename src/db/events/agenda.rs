@@ -9,9 +9,9 @@
 use alloc::collections::BTreeSet;
 use core::ops::Bound;
 
-use chronon_core::collections::{NumberRun, PersistentMap};
 use crate::events::api::values::MemberId;
 use crate::events::seqs::PackedQueue;
+use chronon_core::collections::{NumberRun, PersistentMap};
 use chronon_core::types::Timestamp;
 
 /// A timed action. Alarms with the same time fire in the order of these variants.

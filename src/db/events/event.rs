@@ -8,12 +8,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::JobOptions;
 use crate::events::api::planning::{EarlyDue, ScheduleRole, ScheduleTerms};
 use crate::events::api::split::SplitKey;
 use crate::events::api::values::{Due, Expires, NewEvent};
 use crate::events::name::EventName;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Blob, Timestamp};
 
 /// An event. Its derived encoding serves only recordings, which belong to one build.

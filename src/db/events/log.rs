@@ -7,7 +7,6 @@
 use alloc::vec::Vec;
 
 use super::{BATCH_MAX, EventsState, check_range};
-use chronon_core::collections::sorted::SortedSet;
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::{EventsAnswer, Published, Settled};
 use crate::events::api::error::EventsError;
@@ -22,6 +21,7 @@ use crate::events::name::NameHash;
 use crate::events::partition::{Changes, Partition};
 use crate::events::schedule::Slot;
 use crate::model::Feature;
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::types::{u64_of, usize_of};
 
 impl EventsState {

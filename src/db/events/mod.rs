@@ -65,11 +65,7 @@ use alloc::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use chronon_core::collections::PersistentMap;
-use chronon_core::kernel::runs::{Needs, Tiered, Upcoming};
-use chronon_core::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
 use crate::model::{Feature, Form, PartitionName};
-use chronon_core::types::{GroupInit, Nanos, Op, Timestamp};
 use agenda::Agenda;
 pub use api::answer::{Deliveries, Delivery, EventsAnswer, Published, Settled, answer};
 pub use api::command::{EventsCommand, SettleNotes, Succession, command};
@@ -112,6 +108,10 @@ pub use api::view::{
     DeadView, DeliveryState, EventState, EventView, GroupView, Held, HeldPlace, Inventory, KeptFrom,
     KeptView, PartitionFacts, PartitionView, Payloads, RecurringView, ScheduledView,
 };
+use chronon_core::collections::PersistentMap;
+use chronon_core::kernel::runs::{Needs, Tiered, Upcoming};
+use chronon_core::kernel::{ApplyContext, ChrApplication, Chunk, Cursor, Event, QueryContext, Schema};
+use chronon_core::types::{GroupInit, Nanos, Op, Timestamp};
 pub use event::{
     EventData, EventOrigin, EventRef, FieldRow, FieldTable, OptionalFields, RecordParts, WebhookTerms,
 };

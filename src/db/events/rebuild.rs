@@ -6,9 +6,9 @@
 use core::ops::Bound;
 
 use super::EventsState;
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::view::{Inventory, PartitionFacts};
 use crate::model::{Feature, NUMBERS_SKIPPED, PartitionName, UNFINISHED_MAX};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
 /// The start of the partitions that lost entries may have opened.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]

@@ -9,8 +9,8 @@
 
 use core::ops::Bound;
 
-use chronon_core::collections::PersistentMap;
 use crate::events::api::view::Payloads;
+use chronon_core::collections::PersistentMap;
 use chronon_core::types::Op;
 
 /// The number of references to each span of the log.

@@ -13,10 +13,10 @@
 
 use alloc::vec::Vec;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::collections::{Numbered, RadixMap};
 use crate::events::api::values::Stored;
 use crate::events::name::NameTag;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::{Numbered, RadixMap};
 use chronon_core::types::{Op, Timestamp, u64_of};
 
 /// The state that a partition stores for a scheduled or ready event.

@@ -23,7 +23,6 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::EventsState;
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Alarm;
 use crate::events::api::error::{EventsError, Refusal};
 use crate::events::backlog::Ready;
@@ -44,8 +43,9 @@ use crate::events::recurring::Recurring;
 use crate::events::schedule::{Record, Slot};
 use crate::events::seqs::{SavedStretch, parts_of};
 use crate::events::topic::TopicConfig;
-use chronon_core::kernel::{Chunk, Cursor, NoRows, Schema, read_rows, write_rows};
 use crate::model::{Feature, PartitionName};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::kernel::{Chunk, Cursor, NoRows, Schema, read_rows, write_rows};
 use chronon_core::types::{Op, TimeReset, Timestamp};
 
 /// A snapshot row. Rows are numerous and often moved, so large, rare variants are boxed.

@@ -1,7 +1,7 @@
 //! Topic configuration, and the size limits of names and events.
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::model::Retention;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::Nanos;
 
 /// The configuration of a topic. It is the same in all partitions.

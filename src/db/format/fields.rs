@@ -4,9 +4,9 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::model::{EndpointSecrets, PartitionName, Retention};
 use chronon_core::codec::wire::error::{DecodeError, EncodeError};
 use chronon_core::codec::wire::{Decode, Decoder, Encode, Encoder, impl_borrow_decode};
-use crate::model::{EndpointSecrets, PartitionName, Retention};
 
 impl Retention {
     /// Reads the number that a backup or a client has for a topic's `kept_max`.

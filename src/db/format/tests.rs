@@ -9,12 +9,12 @@ use proptest::test_runner::RngSeed;
 use crate::builtin::BuiltinQuery;
 use crate::catalog::LayoutCommand;
 use crate::catalog::access::AccessCommand;
-use chronon_core::codec;
 use crate::coordinator::{CoordinatorCommand, CoordinatorQuery};
 use crate::events::EventsCommand;
-use chronon_core::kernel::Schema;
 use crate::model::{EndpointSecrets, Feature, PartitionName, Retention};
 use crate::placement::MapQuery;
+use chronon_core::codec;
+use chronon_core::kernel::Schema;
 use chronon_core::types::Hash;
 
 #[test]

@@ -8,9 +8,9 @@ use alloc::vec::Vec;
 use super::error::{PlacementError, ZONE_BYTES_MAX};
 use super::layout::Layout;
 use super::map::{GROUPS_MAX, GroupEntry, Map, Members, Move, NodeEntry, NodeState, Settings, Usage};
+use crate::model::Feature;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::sorted::Order as _;
-use crate::model::Feature;
 use chronon_core::types::{
     ADDRESS_BYTES_MAX, Epoch, GroupId, GroupInit, LEARNERS_MAX, NODE_REPLICAS_MAX, Nanos, NodeId,
     PLACED_NODES_MAX, Protocol, VOTERS_MAX, u64_of, usize_of,

@@ -11,9 +11,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::model::Feature;
-use chronon_core::types::{AssignedGroup, Assignment, Epoch, GroupId, GroupInit, Nanos, NodeId, Protocol, usize_of};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::types::{
+    AssignedGroup, Assignment, Epoch, GroupId, GroupInit, Nanos, NodeId, Protocol, usize_of,
+};
 
 /// The placement of all groups. It is empty until an operator turns placement on.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Encode, Decode)]

@@ -6,7 +6,9 @@ use alloc::vec::Vec;
 use alloc::{format, vec};
 
 use super::*;
-use chronon_core::types::{ClusterId, GroupId, GroupInit, Membership, Monotonic, Nanos, NodeId, Op, Protocol};
+use chronon_core::types::{
+    ClusterId, GroupId, GroupInit, Membership, Monotonic, Nanos, NodeId, Op, Protocol,
+};
 
 #[derive(Default)]
 struct Cluster {

@@ -15,8 +15,8 @@ use chronon_broker::api::{
 };
 use chronon_broker::config::KeyHash;
 use chronon_broker::format::backup;
-use chronon_db::catalog::access::SavedAccess;
 use chronon_core::types::Protocol;
+use chronon_db::catalog::access::SavedAccess;
 use chronon_wire::proto::ext::backup_record::What;
 use chronon_wire::proto::ext::{self, BackupEnd, BackupHeader};
 

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::ops::Deref;
 
+use chronon_core::types::{Blob, Nanos, Timestamp};
 use chronon_db::events::{
     Due, EventData, EventName, Expires, KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, Mode, Published, Refusal, Start,
 };
-use chronon_core::types::{Blob, Nanos, Timestamp};
 
 use super::delivery_ids::delivery_id;
 use super::job_options::{self, Role};
@@ -288,8 +288,8 @@ const NANOS_PER_MS: u64 = 1_000_000;
 
 #[cfg(test)]
 mod tests {
-    use chronon_db::events::{Due, GrantId, MemberId, WHY_BYTES_MAX};
     use chronon_core::types::Op;
+    use chronon_db::events::{Due, GrantId, MemberId, WHY_BYTES_MAX};
     use prost::Message as _;
 
     use super::{Origin, delivery_id, read_event};

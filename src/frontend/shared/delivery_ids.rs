@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 
 use chronon_broker::api::Membership;
-use chronon_db::events::{GrantId, MemberId};
 use chronon_core::types::Op;
+use chronon_db::events::{GrantId, MemberId};
 
 /// Formats a delivery id: partition, position in the ready sequence, op of the grant, attempt,
 /// member and consumer group.

@@ -1,8 +1,8 @@
 //! Converts the protobuf message of an event's options as a job.
 
 use chronon_broker::api::{Field, JobOptions, Refused};
-use chronon_db::events::{BadOption, EventData, Step};
 use chronon_core::types::Nanos;
+use chronon_db::events::{BadOption, EventData, Step};
 use chronon_wire::proto::cronos_db as pb;
 
 /// The role of an event in its request. Some options apply to only one role.

@@ -1,8 +1,8 @@
 //! Converts the protobuf messages that both gRPC requests and backups hold: a topic's limits, consumer
 //! groups, endpoints and schedules.
 
-use chronon_db::events::Mode;
 use chronon_core::types::Nanos;
+use chronon_db::events::Mode;
 
 use super::convert::{self, Wanted, given_span, span, span_ms};
 use super::job_options::{self, Role};

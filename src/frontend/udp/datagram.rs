@@ -10,8 +10,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use chronon_db::events::{Due, EventData, EventName, Expires};
 use chronon_core::types::{Blob, Hash};
+use chronon_db::events::{Due, EventData, EventName, Expires};
 use chronon_text::{Span, Time, TimeZone};
 use percent_encoding::percent_decode_str;
 

@@ -3,8 +3,8 @@
 use chronon_broker::api::{
     ConfigureKafka, GetKafkaSettings, LogSetting, LogSettings, Refused, kafka_setting_texts,
 };
-use chronon_db::coordinator::KafkaSettings;
 use chronon_core::types::Nanos;
+use chronon_db::coordinator::KafkaSettings;
 
 use super::cluster::nodes;
 use crate::errors::{Code, Failure, Family};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use chronon_broker::api::{JoinKafkaGroup, KafkaHeartbeat, LeaveKafkaGroup, SyncKafkaGroup};
-use chronon_db::coordinator::{CoordinatorError, Join, MemberRef};
 use chronon_core::types::{Blob, Nanos};
+use chronon_db::coordinator::{CoordinatorError, Join, MemberRef};
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{

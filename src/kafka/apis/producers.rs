@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use chronon_broker::api::{DescribeProducers, ListKafkaTransactions};
-use chronon_db::coordinator::{KafkaTransaction, Phase};
 use chronon_core::types::Timestamp;
+use chronon_db::coordinator::{KafkaTransaction, Phase};
 use chronon_frontend::shared::host::now_ms;
 use futures_util::{StreamExt as _, stream};
 use kafka_protocol::messages::describe_producers_response::{

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use chronon_db::builtin::BuiltinQuery;
 use chronon_core::codec;
 use chronon_core::node::{About, Freshness, Query, QueryAnswer};
 use chronon_core::types::Blob;
+use chronon_db::builtin::BuiltinQuery;
 
 use super::closed_loop::{self, Figure, Latencies, Share};
 use super::load::REGISTERS;

@@ -9,9 +9,9 @@ use chronon_broker::report::{
     ScheduleNotice, Skipped,
 };
 use chronon_broker::trace_context::Traced;
+use chronon_core::types::GroupId;
 use chronon_db::events::Published;
 use chronon_db::placement::{Map, PlacementCommand};
-use chronon_core::types::GroupId;
 
 use super::sample::{KafkaLags, Samples};
 use crate::metrics::GatewayMetrics;

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use chronon_broker::report::{GroupSurvey, KafkaLag};
+use chronon_core::types::{GroupId, Timestamp};
 use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_db::events::PartitionView;
 use chronon_db::placement::Map;
-use chronon_core::types::{GroupId, Timestamp};
 
 use crate::metrics::{ConsumerTotals, GatewayMetrics, TopicTotals};
 

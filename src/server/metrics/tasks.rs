@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chronon_broker::report::GroupSurvey;
-use chronon_db::events::{RUN_TIME_BOUNDS, TaskRuns};
 use chronon_core::types::Timestamp;
+use chronon_db::events::{RUN_TIME_BOUNDS, TaskRuns};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;

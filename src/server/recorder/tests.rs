@@ -6,10 +6,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::sync::{Arc, Mutex};
 
 use chronon_broker::recording::{Decoder, Ending, Machine, Origin, Record};
-use chronon_db::builtin::Builtin;
 use chronon_core::kernel::Command;
 use chronon_core::node::{Node, NodeConfig, NodeEffect, NodeInput, Request, Route};
 use chronon_core::types::{ClientId, ClusterId, GroupId, NodeId, Now, Wall};
+use chronon_db::builtin::Builtin;
 
 use super::{Recorder, Track, files};
 

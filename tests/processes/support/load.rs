@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use chronon::client::{self, Client, ClientConfig, ClientError};
-use chronon_db::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use chronon_core::demos::bank::{BankAnswer, BankCommand};
 use chronon_core::demos::register::{RegisterAnswer, RegisterCommand};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Blob, GroupId, Prng};
+use chronon_db::builtin::{BuiltinError, BuiltinQuery, BuiltinView};
 use serde_json::{Value, json};
 
 use crate::common::demos::Demos as _;

@@ -13,11 +13,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use chronon::client::{self, ClientConfig, Connector};
-use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_core::demos::post::Letter;
 use chronon_core::kernel::SideEffectId;
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
+use chronon_db::builtin::{BuiltinQuery, BuiltinView};
 use chronon_lab::local_cluster::LocalCluster;
 use chronon_wire::status::StatusReport;
 

@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 use chronon_broker::api::{ConnectionId, Delivered, LogError, Refused, Request, Response};
 use chronon_broker::report::{Report, ScheduleNotice};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::GrantId;
 use chronon_core::types::GroupId;
+use chronon_db::events::GrantId;
 
 use super::super::names::{CALM_PREFIX, CALM_URLS};
 use super::isolation::{Conditions, Isolation};

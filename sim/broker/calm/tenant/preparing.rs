@@ -6,13 +6,13 @@ use chronon_broker::api::{
     Claims, CreateGroup, CreateTopic, Credential, DescribeTopics, EnableAccess, GroupRequest, KeySource,
     PublishBatch, Refused, Request, Response, SetEndpoint, SetIdentity, SetJwtIssuer, WEBHOOK_ENDPOINT,
 };
+use chronon_core::types::{Nanos, Timestamp};
 use chronon_db::catalog::PARTITIONS_MAX;
 use chronon_db::catalog::access::{
     Action, Allotment, Identity, JwtAlgorithm, JwtIssuer, JwtKey, Pattern, Quota, Right,
 };
 use chronon_db::events::{Mode, TopicConfig};
 use chronon_db::model::Retention;
-use chronon_core::types::{Nanos, Timestamp};
 
 use super::super::super::names::{admin_token, wall_ms};
 use super::super::label::Label;

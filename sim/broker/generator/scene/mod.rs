@@ -3,10 +3,10 @@
 pub(super) mod job_options;
 
 use chronon_broker::api::Coverage;
+use chronon_core::types::{Blob, Nanos, NodeId, Timestamp};
 use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_db::coordinator::TopicPartition;
 use chronon_db::events::{Due, EventData, EventName, Expires, GroupView};
-use chronon_core::types::{Blob, Nanos, NodeId, Timestamp};
 
 use super::super::model::{Logs, Place, Window};
 use super::super::names::{BAD_PAGE, MIX_HOOK_TOPICS, MIX_TOPICS, NEVER_MS};

@@ -2,9 +2,9 @@
 
 use chronon_broker::api::Delivered;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{Disposition, EventsCommand, Settlement};
 use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, Op};
+use chronon_db::events::{Disposition, EventsCommand, Settlement};
 
 use super::super::findings::Findings;
 use crate::time::{MILLISECOND, SECOND, WorldTime};

@@ -4,8 +4,8 @@ pub(super) mod handovers;
 
 use chronon_broker::api::{Claimed, Delivered, Membership, Refused, Request, Response, Settle};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{Disposition, Settled};
 use chronon_core::types::Op;
+use chronon_db::events::{Disposition, Settled};
 
 use super::findings::Findings;
 use super::journeys::Journeys;

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use chronon_broker::api::{SoughtOffset, TruncateLog};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::coordinator::TopicPartition;
 use chronon_core::types::GroupId;
+use chronon_db::coordinator::TopicPartition;
 
 use super::super::super::names::{INPUT, OUTPUT, TABLE, WINDOW, WINDOW_RECORD_BYTES};
 use super::super::super::tuning::{self, LogTuning, Retention};

@@ -6,9 +6,9 @@ use chronon_broker::records::{
     self, DELAY_HEADER, DUE_HEADER, EVENT_ID_HEADER, ID_HEADER, Record, split_batch,
 };
 use chronon_core::collections::sorted::{Order as _, SortedMap, SortedSet};
+use chronon_core::types::Blob;
 use chronon_db::coordinator::{ProducerEpoch, TopicPartition};
 use chronon_db::events::Due;
-use chronon_core::types::Blob;
 
 use super::super::super::names::{INPUT, OUTPUT};
 use super::super::findings::Findings;

@@ -1,11 +1,11 @@
 //! The causes of new events: publishes, replacements, restores and forwards.
 
 use chronon_broker::api::{BackupRecord, IfKnown, Request};
+use chronon_core::types::Nanos;
 use chronon_db::catalog::TOPIC_SCHEME;
 use chronon_db::events::{
     Due, EventName, EventState, EventsQuery, EventsView, Expires, Forwarded, NewEvent, Published, Source,
 };
-use chronon_core::types::Nanos;
 
 use super::super::intents::own_meta;
 use super::super::jobs::without_singleton;

@@ -3,13 +3,13 @@
 use chronon_broker::api::{
     AttemptReport, BackupRecord, GroupLimits, JobOptions, Request, Restore, TransactionRecord,
 };
+use chronon_core::types::{Blob, Nanos};
 use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_db::events::{
     CancelledEvent, CancelledStage, Delivery, EventPlace, EventsAnswer, EventsCommand, EventsQuery,
     EventsView, Holding, MemberId, Moved, MovedPortion, NewEvent, Notice, NoticeSubject, Scope, Settled,
     Settlement, Share, WrittenNotice,
 };
-use chronon_core::types::{Blob, Nanos};
 use serde_json::{Value, json};
 
 use super::super::super::names::MIX_TENANT_TOPIC;

@@ -9,9 +9,9 @@ mod schedules;
 mod transactions;
 
 use chronon_broker::api::Request;
+use chronon_core::types::{Blob, GroupId};
 use chronon_db::events::{AttemptReport, EventName, EventsAnswer, EventsCommand, FieldTable, JobOptions};
 use chronon_db::model::PartitionName;
-use chronon_core::types::{Blob, GroupId};
 
 use super::super::history::Findings;
 use super::super::names::is_generated;

@@ -1,10 +1,10 @@
 //! The causes of schedules and their occurrences.
 
 use chronon_broker::api::{Request, ScheduleOptions, SetSchedule, UpdateSchedule, WebhookTiming};
+use chronon_core::types::CLOCK_JUMP_MAX;
 use chronon_db::events::{
     Due, EventName, EventsCommand, Expires, FieldTable, NewEvent, Published, Rule, ScheduleRole, Transfer,
 };
-use chronon_core::types::CLOCK_JUMP_MAX;
 
 use super::super::super::names::DISTANT_RULES;
 use super::super::intents::own_meta;

@@ -4,11 +4,11 @@ use chronon_broker::api::{
     Backup, BackupRecord, Item, RecordOutline, Restore, RestoreProgress, SavedAck, TransactionRecord,
 };
 use chronon_broker::format::backup::{decode, encode, outline};
-use chronon_db::catalog::access::{Identity, SavedAccess, Token};
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::kernel::Schema;
+use chronon_db::catalog::access::{Identity, SavedAccess, Token};
 use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
 use chronon_db::events::{EventsQuery, EventsView, Expires, NoticeSubject};
-use chronon_core::kernel::Schema;
 use chronon_db::model::Feature;
 
 use super::super::effects::{is_marked, notice_key, saved_acks};

@@ -5,12 +5,12 @@ use chronon_broker::api::{
     Membership, PauseGroup, RedriveMatching, Request, Resolution, ResolveDead, SeekGroup, Settle,
     Settlements, Sought,
 };
+use chronon_core::types::Nanos;
 use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_db::events::{
     DeadView, Delivery, Disposition, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId,
     GroupOptions, MemberId, Mode, Settled, Settlement, Start,
 };
-use chronon_core::types::Nanos;
 
 use super::super::effects::is_chosen;
 use super::super::ledger::Act;

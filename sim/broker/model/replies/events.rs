@@ -6,12 +6,12 @@ use chronon_broker::api::{
     Replaced, Request, RescheduleEvents, Rescheduled, Restore, RestoreProgress, StoredEvent,
     TransactionRecord,
 };
+use chronon_core::types::GroupId;
 use chronon_db::catalog::access::Action;
 use chronon_db::events::{
     Due, EventData, EventName, EventStatus, EventsAnswer, EventsCommand, Expires, FateReport, Published,
     Stored,
 };
-use chronon_core::types::GroupId;
 
 use super::super::intents::{own_meta, restores};
 use super::super::logs::{Content, Place, number_of};

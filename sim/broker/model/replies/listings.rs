@@ -5,10 +5,10 @@ use chronon_broker::api::{
     EventFilter, Item, Letter, LetterOrder, ListDead, ListDue, ListEvents, ListScheduled, ListedEvent, Page,
     Request, StoredEvent, Tail,
 };
-use chronon_db::catalog::access::Action;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{EventStatus, KeptFrom, KeptView, Stored};
 use chronon_core::types::{GroupId, Timestamp};
+use chronon_db::catalog::access::Action;
+use chronon_db::events::{EventStatus, KeptFrom, KeptView, Stored};
 
 use super::super::call::{Listing, Row};
 use super::super::jobs::admits;

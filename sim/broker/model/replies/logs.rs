@@ -8,12 +8,12 @@ use chronon_broker::api::{
 };
 use chronon_broker::records::{ID_HEADER, Record, Records, split_batch};
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::Nanos;
 use chronon_db::coordinator::{
     CoordinatorAnswer, CoordinatorQuery, KafkaGroup, Phase, PreparedTransaction, TopicPartition,
     TransactionKey,
 };
 use chronon_db::events::{Disposition, Settled, Settlement, StablePage, Stored};
-use chronon_core::types::Nanos;
 
 use super::super::super::names::{BAD_SETTING, START_MS};
 use super::super::ledger::Author;

@@ -2,8 +2,8 @@
 //! (`RestoreEqualsBackup`). `history/cuts.rs` judges the events of a backup.
 
 use chronon_broker::api::{BackupRecord, KafkaRecord, Restore, RestoreProgress};
-use chronon_db::catalog::TopicEntry;
 use chronon_core::collections::sorted::SortedSet;
+use chronon_db::catalog::TopicEntry;
 use chronon_db::events::{DeliveryState, GroupLimits, Published};
 
 use super::super::logs::{Place, number_of};

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use chronon_broker::api::{
     CreateGroup, CreateLog, DescribeTopics, GroupRequest, GrowLog, LogError, Request, Response, TruncateLog,
 };
-use chronon_db::events::{Mode, Start};
 use chronon_core::types::Nanos;
+use chronon_db::events::{Mode, Start};
 
 use super::super::super::names::{INPUT, OUTPUT, TABLE, WINDOW, WORKERS};
 use super::super::super::tuning::{self, LogTuning, Retention};

@@ -5,10 +5,10 @@ use chronon_broker::api::{
     CommitOffsets, DescribeKafkaGroup, JoinKafkaGroup, KafkaHeartbeat, LeaveKafkaGroup, Response,
     SyncKafkaGroup,
 };
+use chronon_core::types::{Blob, Nanos};
 use chronon_db::coordinator::{
     CommittedOffset, CoordinatorError as Error, Generation, Join, KafkaGroup, MemberRef,
 };
-use chronon_core::types::{Blob, Nanos};
 
 use super::super::super::names::INPUT;
 use super::super::calls::Turn;

@@ -7,10 +7,10 @@ use chronon_broker::api::{
     AddToTransaction, EndKafkaTransaction, InitProducer, LogError, Produce, Request, Response, StageOffsets,
 };
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::Nanos;
 use chronon_db::coordinator::CoordinatorError::Fenced;
 use chronon_db::coordinator::{Link, ProducerEpoch};
 use chronon_db::events::AppendError::{OldEpoch, TransactionOver};
-use chronon_core::types::Nanos;
 
 use super::super::super::history::kafka::Outcome;
 use super::super::super::names::{OUTPUT, TRANSFORMERS};

@@ -8,8 +8,8 @@ use chronon_broker::api::{
     Acknowledgement, BeginTransaction, Claim, Claimed, Delivered, EndTransaction, GroupRequest, Request,
     Response, Stage, Transact, TransactionEnd,
 };
-use chronon_db::events::{Due, EventData};
 use chronon_core::types::Nanos;
+use chronon_db::events::{Due, EventData};
 
 use super::super::super::history::kafka::{NUMBER_HEADER, Outcome, Sent};
 use super::super::super::names::{INPUT, OUTPUT, START_MS, WORKERS};

@@ -3,8 +3,8 @@
 
 use chronon_broker::api::{DescribeTopics, Publish, Refused, Request, Response, WhenFull};
 use chronon_broker::validate::{Draft, Origin};
-use chronon_db::events::EventData;
 use chronon_core::types::Blob;
+use chronon_db::events::EventData;
 
 use super::super::calls::{Caller, Turn};
 use super::super::setup::{create, event};

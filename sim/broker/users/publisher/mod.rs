@@ -6,8 +6,8 @@ mod edges;
 use std::collections::VecDeque;
 
 use chronon_broker::api::{Publish, PublishBatch, Request, WhenFull};
-use chronon_db::events::{Due, EventData, Expires};
 use chronon_core::types::Blob;
+use chronon_db::events::{Due, EventData, Expires};
 
 use super::super::names::{NEVER_MS, ORDERS, RED};
 use super::calls::{Caller, TIMEOUT_NS, Turn};

@@ -8,10 +8,10 @@ use chronon_broker::api::{
     Restore, RestoreProgress, SeekGroup, SoughtOffset,
 };
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
+use chronon_core::types::Nanos;
 use chronon_db::coordinator::{CommittedOffset, MemberRef, TopicPartition};
 use chronon_db::events::{AppendError, ProducerSequence, Start, TopicConfig};
 use chronon_db::model::Retention;
-use chronon_core::types::Nanos;
 
 use self::records::{
     change_after_growth, change_by_headers, expect, expect_compressed, fall_silent, fill_compressed,

@@ -10,9 +10,9 @@ use chronon_broker::kafka::{Code, ShareSession};
 use chronon_broker::records::{
     BatchError, BatchWriter, Headers, ProducedBatch, Record, Records, split_batch,
 };
+use chronon_core::types::{Blob, Nanos};
 use chronon_db::coordinator::{Join, MemberRef};
 use chronon_db::events::ProducerSequence;
-use chronon_core::types::{Blob, Nanos};
 
 use super::super::site::Site;
 use crate::time::SECOND;

@@ -1,7 +1,7 @@
 //! A consumer group's timeouts, workers, reservations and cancelled events.
 
-use chronon_db::events::{Delivery, Disposition, GrantId, GroupLimits, MemberId, Settlement};
 use chronon_core::types::{Nanos, Op};
+use chronon_db::events::{Delivery, Disposition, GrantId, GroupLimits, MemberId, Settlement};
 
 use super::Consumers;
 use crate::oracle::event_fates::Compared;

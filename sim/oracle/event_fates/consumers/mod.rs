@@ -5,11 +5,11 @@ mod keys;
 mod staged;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::types::{Nanos, Op};
 use chronon_db::events::{
     Deliveries, Delivery, DeliveryState, Disposition, GrantId, GroupOptions, GroupView, MemberId, Mode,
     Settled, Settlement,
 };
-use chronon_core::types::{Nanos, Op};
 
 use super::Compared;
 use super::attempts::Attempts;

@@ -3,8 +3,8 @@
 mod singletons;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::JobOptions;
 use chronon_core::types::Blob;
+use chronon_db::events::JobOptions;
 
 use crate::oracle::time_step::StepBack;
 pub(super) use singletons::{Overlap, Singletons, States};

@@ -4,10 +4,10 @@
 mod cancels;
 mod outcomes;
 
+use chronon_core::types::{Nanos, Op};
 use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_db::events::{Due, EventName, EventsAnswer, EventsCommand, EventsError, JobOptions, Published};
 use chronon_db::model::PartitionName;
-use chronon_core::types::{Nanos, Op};
 
 use super::Compared;
 use super::arrivals::due_ms;

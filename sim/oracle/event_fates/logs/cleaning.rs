@@ -1,11 +1,11 @@
 //! Checks truncation, key compaction, and the log that Kafka clients read.
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::{Nanos, Timestamp};
 use chronon_db::events::{
     EventsQuery, EventsView, Grace, HoldChange, KeptFrom, KeptView, LogId, LogRun, StablePage, Stored,
 };
 use chronon_db::model::PartitionName;
-use chronon_core::types::{Nanos, Timestamp};
 
 use super::{Log, Logs, Target};
 use crate::oracle::event_fates::Compared;

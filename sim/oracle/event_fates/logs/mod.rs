@@ -16,12 +16,12 @@ mod transactions;
 mod uncommitted;
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::{Op, Timestamp};
 use chronon_db::events::{
     Cleaning, EventName, EventsAnswer, EventsCommand, EventsError, LogId, NameHash, PlacedEvent, Published,
     Refusal, Stored,
 };
 use chronon_db::model::PartitionName;
-use chronon_core::types::{Op, Timestamp};
 
 use super::Compared;
 use super::arrivals::{Arrival, results};

@@ -1,8 +1,8 @@
 //! The sequence numbers of a topic's idempotent producers.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::{AppendError, ProducerSequence};
 use chronon_core::types::Nanos;
+use chronon_db::events::{AppendError, ProducerSequence};
 
 use crate::oracle::time_step::StepBack;
 

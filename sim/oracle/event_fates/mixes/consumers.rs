@@ -1,10 +1,10 @@
 //! The commands of consumers, and those that administer their groups.
 
+use chronon_core::types::{Nanos, Timestamp};
 use chronon_db::events::{
     Delivery, Disposition, EventsCommand, EventsQuery, EventsView, GrantId, GroupChange, GroupOptions,
     MemberId, Mode, SettleNotes, Settlement, Start,
 };
-use chronon_core::types::{Nanos, Timestamp};
 
 use super::Users;
 use super::samples::{ANNE, BERT, MS};

@@ -1,12 +1,12 @@
 //! The options of jobs, the reports of settlements, and the commands about jobs.
 
+use chronon_core::types::Nanos;
 use chronon_db::builtin::BuiltinState;
 use chronon_db::events::{
     Amount, AttemptReport, Direction, Disposition, Due, EventPlace, EventsCommand, EventsQuery, EventsView,
     GroupLimits, JobOptions, KeptFrom, KeptView, MemberId, Mode, NewEvent, PortionChange, Rate, Share,
     WrittenNotice, flow_hash,
 };
-use chronon_core::types::Nanos;
 
 use super::Users;
 use super::run::Order;

@@ -16,9 +16,9 @@ mod topic;
 
 use std::fmt::Write as _;
 
+use chronon_core::kernel::{ChrApplication, Outcome, Schema};
 use chronon_db::builtin::Builtin;
 use chronon_db::events::{Delivery, EventsAnswer, EventsCommand, MemberId, ProducerSequence};
-use chronon_core::kernel::{ChrApplication, Outcome, Schema};
 use chronon_db::model::PartitionName;
 
 use self::jobs::Theme;

@@ -1,11 +1,11 @@
 //! The commands of native publishers, forwarders, restores and schedules.
 
+use chronon_core::types::{Op, Timestamp};
 use chronon_db::events::{
     DeadLetter, Declaration, Due, Ending, EventName, EventStatus, EventsCommand, EventsQuery, EventsView,
     Expires, Forwarded, GrantId, NameHash, NewEvent, PastEnd, PastName, RestoredEvent, Rule, Source,
     Succession,
 };
-use chronon_core::types::{Op, Timestamp};
 
 use super::Users;
 use super::samples::{MS, name, new_event};

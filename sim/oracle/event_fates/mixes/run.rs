@@ -1,12 +1,12 @@
 //! Drives the real executor and the oracle with the same entries, without a cluster.
 
+use chronon_core::kernel::{ChrApplication, Cursor, Outcome, Schema};
+use chronon_core::types::{Blob, Entry};
 use chronon_db::builtin::BuiltinState;
 use chronon_db::events::{
     Encoding, Events, EventsCommand, EventsQuery, EventsState, EventsView, FieldTable, GroupView, JobOptions,
     LogId, OptionalFields,
 };
-use chronon_core::kernel::{ChrApplication, Cursor, Outcome, Schema};
-use chronon_core::types::{Blob, Entry};
 
 use super::tiering::{STEPS_MAX, Subject, Tiering};
 use crate::oracle::event_fates::broken::Broken;

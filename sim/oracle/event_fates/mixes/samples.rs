@@ -1,8 +1,8 @@
 //! Plain events, batches and members, for the mixes and for the tests of the oracle.
 
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
-use chronon_db::events::{Due, EventName, Expires, MemberId, NewEvent, RecordBatch};
 use chronon_core::types::Blob;
+use chronon_db::events::{Due, EventName, Expires, MemberId, NewEvent, RecordBatch};
 
 pub(crate) fn name(id: &str) -> EventName {
     EventName { partition_key: String::new(), message_id: id.to_owned() }

@@ -1,11 +1,11 @@
 //! Tests that the oracle accepts the mixes, and that they reach every kind of answer.
 
 use chronon_core::collections::sorted::SortedSet;
+use chronon_core::types::Nanos;
 use chronon_db::events::{
     AppendError, Due, EventsAnswer, EventsCommand, Expires, GroupOptions, JobOptions, LogId, Mode, Settled,
     StagedPart, Start, TopicConfig,
 };
-use chronon_core::types::Nanos;
 
 use super::run::{Line, Order, Run};
 use super::samples::{ANNE, MS, new_event};

@@ -1,10 +1,10 @@
 //! Gives a mix a second execution whose rows move to disk. No reply, timer or query may differ (`ApplyPure`).
 
-use chronon_db::builtin::{Builtin, BuiltinQuery};
-use chronon_db::events::{EventsQuery, KeptFrom, LogId, LogRead};
 use chronon_core::kernel::runs::Tuning;
 use chronon_core::kernel::{Executor, RunWriter};
 use chronon_core::types::{Entry, EntryHeader, GroupInit, Timestamp};
+use chronon_db::builtin::{Builtin, BuiltinQuery};
+use chronon_db::events::{EventsQuery, KeptFrom, LogId, LogRead};
 
 use super::samples::{MS, name};
 use crate::oracle::event_fates::broken::Broken;

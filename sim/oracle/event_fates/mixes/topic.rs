@@ -1,10 +1,10 @@
 //! The commands that change, shorten, split and delete the topic.
 
+use chronon_core::types::Timestamp;
 use chronon_db::events::{
     Carried, Due, EventsCommand, EventsQuery, EventsView, Held, Holder, InheritedGroup, KeyHalf, TopicConfig,
 };
 use chronon_db::model::Retention;
-use chronon_core::types::Timestamp;
 
 use super::Users;
 use super::jobs::Theme;

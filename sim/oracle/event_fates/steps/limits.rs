@@ -1,13 +1,13 @@
 //! Checks a topic's limits from both sides: refusals, retention and the eviction of message ids.
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::Nanos;
 use chronon_db::events::{
     DeliveryState, EventName, EventsAnswer, EventsCommand, EventsQuery, EventsView, Expires, GroupView,
     KEY_BYTES_MAX, KeptView, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, Mode, NewEvent, PastName, Published,
     Refusal, TopicConfig, ordering_hash,
 };
 use chronon_db::model::{Feature, PartitionName, Retention};
-use chronon_core::types::Nanos;
 
 use super::Ask;
 use super::acts::{Act, Effect, Said};
@@ -438,10 +438,10 @@ fn is_ended(picture: &Picture, row: &KeptView) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use chronon_core::types::Blob;
     use chronon_db::events::{
         Due, EventName, EventsAnswer, EventsCommand, NewEvent, Published, Refusal, TopicConfig,
     };
-    use chronon_core::types::Blob;
 
     use super::{Compared, Limits};
 

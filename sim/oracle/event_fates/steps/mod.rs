@@ -14,11 +14,11 @@ pub(super) mod ranges;
 mod turns;
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::types::Timestamp;
 use chronon_db::events::{
     EventsCommand, EventsQuery, EventsView, LogId, SettleNotes, Succession, TopicConfig,
 };
 use chronon_db::model::PartitionName;
-use chronon_core::types::Timestamp;
 
 use super::Compared;
 use super::broken::Broken;

@@ -1,12 +1,12 @@
 //! The state of a topic between two log entries, as its queries report it.
 
 use chronon_core::collections::sorted::SortedMap;
+use chronon_core::kernel::Schema;
+use chronon_core::types::Op;
 use chronon_db::events::{
     DeliveryState, EventsQuery, EventsView, KeptFrom, KeptView, LogId, PartitionView, Start, TopicConfig,
 };
-use chronon_core::kernel::Schema;
 use chronon_db::model::PartitionName;
-use chronon_core::types::Op;
 
 use super::Ask;
 use super::acts::{Act, Effect, Said};

@@ -3,8 +3,8 @@
 
 use std::ops::RangeInclusive;
 
-use chronon_db::events::{EventsCommand, EventsError, GroupOptions};
 use chronon_core::types::Nanos;
+use chronon_db::events::{EventsCommand, EventsError, GroupOptions};
 
 use super::acts::Said;
 use crate::oracle::event_fates::broken::Broken;

@@ -1,15 +1,15 @@
 //! Tests that a reply must match the log's outcome for some copy of the request.
 
 use bytes::Bytes;
-use chronon_db::builtin::Builtin;
 use chronon_core::codec;
-use chronon_db::events::{Due, EventsCommand, TopicConfig};
 use chronon_core::kernel::{Batch, Command, Executor, Outcome, Schema};
 use chronon_core::node::{Answer, Limits, Timeouts};
 use chronon_core::types::{
     ClientId, ClusterId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, NoMarks, NodeId, Op,
     RequestNumber, SessionId, View,
 };
+use chronon_db::builtin::Builtin;
+use chronon_db::events::{Due, EventsCommand, TopicConfig};
 
 use super::{new_event, topic};
 use crate::oracle::{EventFates, Observed, Oracle};

@@ -1,11 +1,11 @@
 //! Tests of restored backups: settled events stay settled, and message ids deduplicate without
 //! their events.
 
+use chronon_core::types::Timestamp;
 use chronon_db::events::{
     Due, Ending, EventStatus, EventsAnswer, EventsCommand, Mode, NameHash, PastEnd, PastName, Published,
     RestoredEvent,
 };
-use chronon_core::types::Timestamp;
 
 use super::{ANNE, MS, Script, group, name, new_event, topic};
 

@@ -1,9 +1,9 @@
 //! Tests that a consumer gets no more deliveries than it claims.
 
+use chronon_core::types::{Nanos, Op, Timestamp};
 use chronon_db::events::{
     Deliveries, Delivery, DeliveryState, EventsAnswer, EventsCommand, GrantId, MemberId, Mode,
 };
-use chronon_core::types::{Nanos, Op, Timestamp};
 
 use super::{MS, Script, Seen, group, options, processing, ready, stored, topic};
 

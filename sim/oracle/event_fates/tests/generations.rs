@@ -1,7 +1,7 @@
 //! Tests of pausing, seeking and deleting consumer groups and topics.
 
-use chronon_db::events::{Disposition, EventsAnswer, EventsCommand, Mode, Settlement, Start, TopicConfig};
 use chronon_core::types::Op;
+use chronon_db::events::{Disposition, EventsAnswer, EventsCommand, Mode, Settlement, Start, TopicConfig};
 
 use super::{ANNE, BERT, Script, Seen, group, options, processing, ready, topic};
 

@@ -1,10 +1,10 @@
 //! Tests both sides of the rule for late acknowledgements.
 
+use chronon_core::types::{Op, Timestamp};
 use chronon_db::events::{
     Deliveries, DeliveryState, Disposition, EventsAnswer, EventsCommand, GrantId, MemberId, Mode,
     SettleNotes, Settled, Settlement,
 };
-use chronon_core::types::{Op, Timestamp};
 
 use super::{ANNE, BERT, Script, Seen, group, ready, topic};
 

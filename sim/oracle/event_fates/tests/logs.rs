@@ -1,13 +1,13 @@
 //! Tests that a doctored answer or state of a log or a transaction is reported, and that rare correct
 //! histories are not.
 
+use chronon_core::types::{Nanos, Op};
 use chronon_db::events::{
     AppendError, Disposition, Due, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId,
     GroupChange, GroupOptions, KeptFrom, LogId, MarkedRecord, Mode, ProducerSequence, Published, RecordBatch,
     SettleNotes, Settled, Settlement, StagedAck, StagedPart, Start, TopicConfig,
 };
 use chronon_db::model::Retention;
-use chronon_core::types::{Nanos, Op};
 
 use super::super::mixes::run::{Line, Run};
 use super::super::mixes::samples::batch;

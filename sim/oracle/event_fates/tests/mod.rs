@@ -11,6 +11,7 @@ mod sources;
 mod steps;
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
+use chronon_core::types::{Nanos, Op, Timestamp};
 use chronon_db::events::{
     DeadLetter, Deliveries, Delivery, DeliveryState, Disposition, Due, EventState, EventView, EventsAnswer,
     EventsCommand, EventsQuery, EventsView, Expires, GrantId, GroupOptions, GroupView, KeptFrom, KeptView,
@@ -18,7 +19,6 @@ use chronon_db::events::{
     TopicConfig,
 };
 use chronon_db::model::PartitionName;
-use chronon_core::types::{Nanos, Op, Timestamp};
 
 use super::Compared;
 use super::broken::Broken;

@@ -1,9 +1,9 @@
 //! Tests that recurring schedules are planned in time and without gaps.
 
+use chronon_core::types::Op;
 use chronon_db::events::{
     Due, EventsAnswer, EventsCommand, Mode, Published, RecurringView, Rule, Succession,
 };
-use chronon_core::types::Op;
 
 use super::{Script, Seen, new_event, stored, topic};
 

@@ -1,10 +1,10 @@
 //! Tests that an event is forwarded between topics exactly once.
 
+use chronon_core::types::Op;
 use chronon_db::events::{
     Deliveries, Disposition, Due, EventsAnswer, EventsCommand, Forwarded, GrantId, Mode, Published,
     SettleNotes, Settled, Settlement, Source,
 };
-use chronon_core::types::Op;
 
 use super::{ANNE, Script, group, new_event, topic};
 

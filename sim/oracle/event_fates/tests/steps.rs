@@ -1,13 +1,13 @@
 //! Tests of the checks on each log entry. The oracle reads one history, and then gets the state of
 //! a slightly different one, as a bug in the application would produce it.
 
+use chronon_core::kernel::Schema;
+use chronon_core::types::{Entry, Nanos, Op};
 use chronon_db::events::{
     Disposition, Due, EventsAnswer, EventsCommand, EventsError, GroupOptions, Mode, SettleNotes, Settlement,
     TopicConfig,
 };
-use chronon_core::kernel::Schema;
 use chronon_db::model::Retention;
-use chronon_core::types::{Entry, Nanos, Op};
 
 use super::{ANNE, MS, group, name_of, new_event, options, topic};
 use crate::oracle::event_fates::steps::ranges;

@@ -1,4 +1,4 @@
-//! Blind mutation testing: mechanical mutants, drawn at random from the core and the broker.
+//! Blind mutation testing: mechanical mutants, drawn at random from the core, the database and the broker.
 //!
 //! The known bugs in `sim/mutants/` were written with the oracles in mind. A random draw
 //! cannot be tuned to, so its score estimates how much of the code the simulator really checks.

@@ -1,4 +1,4 @@
-//! Finds every place in the core and the broker at which a mechanical mutant can be made.
+//! Finds every place in the core, the database and the broker at which a mechanical mutant can be made.
 //!
 //! All function bodies count, except for:
 //!

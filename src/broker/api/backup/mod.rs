@@ -8,13 +8,13 @@ mod selection;
 mod tests;
 mod tokens;
 
-use chronon_db::catalog::RestoreMark;
-use chronon_db::catalog::access::SavedAccess;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
+use chronon_core::types::{Blob, Protocol, Timestamp};
+use chronon_db::catalog::RestoreMark;
+use chronon_db::catalog::access::SavedAccess;
 use chronon_db::coordinator::{CommittedOffset, KafkaSettings, TopicPartition};
 use chronon_db::events::{Ending, EventData, EventStatus, PastName, Saving, WrittenNotice};
-use chronon_core::types::{Blob, Protocol, Timestamp};
 
 use super::consumers::{CreateGroup, PauseGroup};
 use super::endpoints::SetEndpoint;

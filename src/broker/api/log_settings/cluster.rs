@@ -2,10 +2,10 @@
 
 use std::ops::RangeInclusive;
 
-use chronon_db::catalog::PARTITIONS_MAX;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_db::coordinator::KafkaSettings;
 use chronon_core::types::Nanos;
+use chronon_db::catalog::PARTITIONS_MAX;
+use chronon_db::coordinator::KafkaSettings;
 
 /// Reads the settings.
 #[derive(Clone, Debug, Encode, Decode)]

@@ -5,9 +5,9 @@ mod cluster;
 use std::collections::BTreeMap;
 
 use chronon_core::codec::wire::EncodeDerive as Encode;
+use chronon_core::types::Nanos;
 use chronon_db::events::TopicConfig;
 use chronon_db::model::Retention;
-use chronon_core::types::Nanos;
 
 use super::topics::KnownTopic;
 pub use cluster::{ConfigureKafka, GetKafkaSettings, kafka_setting_texts};

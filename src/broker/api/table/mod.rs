@@ -14,10 +14,10 @@ mod rights;
 
 use std::sync::Arc;
 
+use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_db::catalog::Endpoint;
 use chronon_db::catalog::access::Action::{self, Consume, Manage, Read};
 use chronon_db::catalog::access::{self as rules, JwtIssuer, Token};
-use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_db::coordinator::{
     Assigned, Generation, KafkaGroup, KafkaSettings, KafkaTransaction, Link, PreparedTransaction,
     ProducerEpoch,

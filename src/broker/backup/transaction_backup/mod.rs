@@ -11,9 +11,9 @@ mod restored_acks;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronon_core::types::GroupId;
 use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, PreparedTransaction, TransactionKey};
 use chronon_db::events::{Due, EventData, Expires, StagedRow};
-use chronon_core::types::GroupId;
 
 use super::cut::{Cut, Topics};
 use super::emit::{RECORD_BYTES, emit, item, write};

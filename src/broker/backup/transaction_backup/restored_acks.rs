@@ -1,8 +1,8 @@
 //! Gives a restored transaction the deliveries that it acknowledges.
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::{MemberId, command};
 use chronon_core::types::Hash;
+use chronon_db::events::{MemberId, command};
 
 use crate::api::{Acknowledgement, Membership, Refused, RestoreProgress, StagedWork, Transact};
 use crate::scheduler::id_of;

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
+use chronon_core::types::Timestamp;
 use chronon_db::builtin::BuiltinQuery;
 use chronon_db::events::query;
-use chronon_core::types::Timestamp;
 
 use super::{Event, Subscription, Subscriptions};
 use crate::api::CallId;

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{Delivery, Disposition, EventsView, GrantId, MemberId, Settled};
 use chronon_core::types::{Op, Timestamp};
+use chronon_db::events::{Delivery, Disposition, EventsView, GrantId, MemberId, Settled};
 
 use self::recount::Recount;
 use super::feeds::{Feed, FeedEvent, FeedId, Feeds};

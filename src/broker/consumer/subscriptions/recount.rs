@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronon_core::collections::sorted::SortedMap;
-use chronon_db::events::{EventsView, GrantId};
 use chronon_core::node::Freshness;
 use chronon_core::types::Op;
+use chronon_db::events::{EventsView, GrantId};
 
 use super::{Event, Subscription, Subscriptions};
 use crate::api::CallId;

@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use chronon_core::collections::PersistentMap;
 use chronon_core::engine::{At, LogLookup, LookupResult, Overlong};
-use chronon_db::events::{HistoryCommand, HistoryObject, HistoryView, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::{Archiving, Blob, GroupId, Op};
+use chronon_db::events::{HistoryCommand, HistoryObject, HistoryView, query};
 
 use super::references::held;
 use crate::api::Refused;

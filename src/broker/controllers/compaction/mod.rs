@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::{Order as _, SortedSet};
+use chronon_core::node::{Freshness, PinnedArchive};
+use chronon_core::types::slices::ItemPlace;
+use chronon_core::types::{GroupId, Op, Timestamp};
 use chronon_db::events::{
     BATCH_MAX, Carried, EventData, EventsCommand, Held, Holder, TopicConfig, command, query,
 };
 use chronon_db::model::PartitionName;
-use chronon_core::node::{Freshness, PinnedArchive};
-use chronon_core::types::slices::ItemPlace;
-use chronon_core::types::{GroupId, Op, Timestamp};
 
 use crate::api::{Refused, event_bytes};
 use crate::format::Packer;

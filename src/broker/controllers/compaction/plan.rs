@@ -14,8 +14,8 @@
 use std::time::Duration;
 
 use chronon_core::engine::Overlong;
-use chronon_db::events::Payloads;
 use chronon_core::types::{Archiving, Op};
+use chronon_db::events::Payloads;
 
 use crate::report::CompactionReason as Reason;
 

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use chronon_db::events::{Held, HeldPlace, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
+use chronon_db::events::{Held, HeldPlace, query};
 
 use crate::task::{Context, Step};
 use crate::topics;

@@ -5,9 +5,9 @@
 
 use chronon_core::codec::fields::Fields;
 use chronon_core::codec::{self, CodecError};
+use chronon_core::types::Blob;
 use chronon_db::coordinator::CommittedOffset;
 use chronon_db::events::{DeadLetter, Ending, EventData, EventName, OptionalFields, Saving, WrittenNotice};
-use chronon_core::types::Blob;
 
 use super::values::{Value, put_fields, tagged, take, text_of};
 use crate::api::{

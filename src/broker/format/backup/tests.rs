@@ -3,12 +3,12 @@
 use std::io::Read;
 
 use chronon_core::codec::fields::put;
+use chronon_core::types::{Hasher, Nanos, Prng, Timestamp};
 use chronon_db::coordinator::CommittedOffset;
 use chronon_db::events::{
     DeadLetter, Due, Ending, EventData, EventName, EventOrigin, EventStatus, Expires, Mode, NameHash,
     PastEnd, PastName, Start, WrittenNotice,
 };
-use chronon_core::types::{Hasher, Nanos, Prng, Timestamp};
 
 use super::file::RECORD_BYTES_MAX;
 use super::values::ELEMENTS_MAX;

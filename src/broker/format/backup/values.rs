@@ -12,8 +12,8 @@
 
 use chronon_core::codec::fields::Fields;
 use chronon_core::codec::{self, CodecError};
-use chronon_db::events::{Due, EventStatus, Expires, Mode, OptionalFields, PastName, Start};
 use chronon_core::types::{Blob, Nanos, Protocol, Timestamp};
+use chronon_db::events::{Due, EventStatus, Expires, Mode, OptionalFields, PastName, Start};
 
 use crate::config::KeyHash;
 use crate::units::{u32_of, usize_of};

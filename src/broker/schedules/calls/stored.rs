@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use chronon_db::builtin::BuiltinQuery;
 use chronon_core::collections::sorted::Order as _;
+use chronon_db::builtin::BuiltinQuery;
 use chronon_db::events::{EventName, ScheduleRole, query};
 
 use crate::api::{Partition, Refused, Schedule};

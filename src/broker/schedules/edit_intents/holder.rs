@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use chronon_db::catalog::CatalogCommand;
 use chronon_core::codec;
-use chronon_db::events::{Due, EventData, EventName, EventView, Published, query};
 use chronon_core::types::Hash;
+use chronon_db::catalog::CatalogCommand;
+use chronon_db::events::{Due, EventData, EventName, EventView, Published, query};
 
 use super::{EditIntent, FINISH_EDIT};
 use crate::api::{INTENT_TOPIC_PREFIX, KnownTopic, Partition, Receipt, Refused};

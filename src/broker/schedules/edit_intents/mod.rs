@@ -10,8 +10,8 @@ mod holder;
 use std::sync::Arc;
 
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_db::events::RecurringView;
 use chronon_core::types::Op;
+use chronon_db::events::RecurringView;
 
 use super::definition::Definition;
 use super::moves::settle_schedule;

@@ -2,8 +2,8 @@
 //!
 //! All times are milliseconds since the Unix epoch.
 
-use chronon_db::events::{Due, Encoding, EventData, Published, RecurringView, Room, command};
 use chronon_core::types::Blob;
+use chronon_db::events::{Due, Encoding, EventData, Published, RecurringView, Room, command};
 
 use super::attendance::Attendance;
 use super::catch_up::{self, Plan};

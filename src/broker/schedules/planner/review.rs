@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::Order as _;
-use chronon_db::events::{Declaration, EventState, EventView, RecurringView, Rule, command, query};
-use chronon_db::model::PartitionName;
 use chronon_core::node::Freshness;
 use chronon_core::types::{GroupId, Op};
+use chronon_db::events::{Declaration, EventState, EventView, RecurringView, Rule, command, query};
+use chronon_db::model::PartitionName;
 
 use super::catch_up::Plan;
 use super::drift::{self, AT_ONCE, Exception, Verdict};

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::events::{Encoding, PlanCursor, RecurringView, Room, ScheduleRole, command, query};
 use chronon_core::node::Freshness;
 use chronon_core::types::GroupId;
+use chronon_db::events::{Encoding, PlanCursor, RecurringView, Room, ScheduleRole, command, query};
 
 use super::attendance::Attendance;
 use super::catch_up::Plan;

@@ -1,7 +1,7 @@
 //! Refuses an endpoint that would forward events back to their own topic, where they would multiply without end.
 
-use chronon_db::catalog::{Endpoint, TOPIC_SCHEME};
 use chronon_core::collections::sorted::SortedSet;
+use chronon_db::catalog::{Endpoint, TOPIC_SCHEME};
 
 use crate::api::{Field, Refused};
 use crate::task::{Context, Next, Step};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronon_core::types::{Op, Timestamp};
 use chronon_db::catalog::Endpoint;
 use chronon_db::events::{Disposition, EventData, EventsCommand, GrantId, Settled, command, query};
-use chronon_core::types::{Op, Timestamp};
 
 use super::breaker::{Change, Health};
 use super::queue::{Kind, Waiting};

@@ -278,9 +278,9 @@ const QUEUED_MAX: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {
+    use chronon_core::types::Nanos;
     use chronon_db::events::Refusal;
     use chronon_db::model::EndpointSecrets;
-    use chronon_core::types::Nanos;
 
     use super::{Disposition, Endpoint, Published, Refused, disposition};
 

@@ -155,8 +155,8 @@ const USUAL_BYTES_MAX: usize = 7 << 10;
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use chronon_db::events::{Due, EventData, EventName};
     use chronon_core::types::{Blob, Prng};
+    use chronon_db::events::{Due, EventData, EventName};
     use http::{HeaderMap, HeaderName, HeaderValue};
     use percent_encoding::percent_decode_str;
 

@@ -24,10 +24,10 @@ mod webhook;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::catalog::Endpoint;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_db::events::{Disposition, GrantId, GroupOptions, MemberId, Stored};
 use chronon_core::types::Hash;
+use chronon_db::catalog::Endpoint;
+use chronon_db::events::{Disposition, GrantId, GroupOptions, MemberId, Stored};
 use chronon_status::EndpointReport;
 
 use crate::api::{KnownTopic, Partition, Refused};

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use chronon_db::events::EventData;
 use chronon_core::types::Hash;
+use chronon_db::events::EventData;
 
 use crate::api::WEBHOOK_URL_KEY;
 

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronon_db::events::GrantId;
 use chronon_core::node::Freshness;
+use chronon_db::events::GrantId;
 
 use super::delivery::Unsent;
 use super::{Endpoints, Event, Key, Lane, Served};

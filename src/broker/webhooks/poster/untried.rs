@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use chronon_db::events::query;
 use chronon_core::node::Freshness;
+use chronon_db::events::query;
 
 use super::breaker::FRESH_BACKOFF_MAX;
 use super::queue::Kind;

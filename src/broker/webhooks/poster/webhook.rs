@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use chronon_core::types::Timestamp;
 use chronon_db::catalog::Endpoint;
 use chronon_db::events::{Delivery, Disposition, EventData};
-use chronon_core::types::Timestamp;
 
 use super::breaker::Health;
 use crate::api::{Header, Hosts, POST_TIMEOUT_MAX, Partition, WEBHOOK_METHODS, WEBHOOK_URL_KEY, WebhookUrl};

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use chronon_broker::membership::{founding_access, founding_placement};
-use chronon_db::catalog::access::AccessAnswer;
 use chronon_core::engine::Identity;
 use chronon_core::node::Freshness;
-use chronon_db::placement::{Change, PlacementError};
 use chronon_core::types::{ClusterId, GroupId, Hash, NodeId, Protocol};
+use chronon_db::catalog::access::AccessAnswer;
+use chronon_db::placement::{Change, PlacementError};
 use chronon_frontend::assembly::Assembly;
 use chronon_server::allowed::Allowed;
 use chronon_server::any_runtime::{AnyRuntime, start_builtin};

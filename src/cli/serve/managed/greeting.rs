@@ -3,8 +3,8 @@
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use chronon_db::catalog::access::ADMIN;
 use chronon_core::types::ClusterId;
+use chronon_db::catalog::access::ADMIN;
 use chronon_text::format_span;
 use chronon_wire::tls::Identity;
 use serde_json::json;

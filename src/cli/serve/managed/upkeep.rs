@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use chronon_core::engine::Identity;
 use chronon_core::node::Freshness;
-use chronon_db::placement::Change;
 use chronon_core::types::{ClusterId, NodeId};
+use chronon_db::placement::Change;
 use chronon_server::net::peer_resolver::Place;
 use chronon_server::net::tls::NodeTls;
 

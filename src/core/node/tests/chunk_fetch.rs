@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 
 use super::{Cluster, GROUP, command, formatted_disks, write};
-use crate::engine::{DiskDone, DiskOutcome, FileId};
 use crate::demos::register::Registers;
+use crate::engine::{DiskDone, DiskOutcome, FileId};
 use crate::node::transfer::chunk::ChunkGone;
 use crate::node::{NodeInput, PeerMessage};
 use crate::types::{Archiving, NodeId, u64_of};
@@ -17,8 +17,10 @@ fn chunk_files(cluster: &Cluster<Registers>, node: usize) -> Vec<FileId> {
 fn no_chunk_is_skipped_if_one_of_several_writes_finds_no_space() {
     for failing_write in [0, 1] {
         let archive = Some(Archiving { chunk_bytes: 16 << 10, chunks_max: 1000 });
-        let mut cluster =
-            Cluster::on_disks(Registers, formatted_disks(&[1, 2, 3].map(NodeId::new), "register", &[], archive));
+        let mut cluster = Cluster::on_disks(
+            Registers,
+            formatted_disks(&[1, 2, 3].map(NodeId::new), "register", &[], archive),
+        );
         cluster.run(300);
         let primary = cluster.primary().unwrap();
         let absent = (primary + 1) % 3;

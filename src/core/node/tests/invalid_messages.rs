@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 
 use super::notation::messages;
-use crate::demos::register::Registers;
 use crate::consensus::{GroupMessage, VsrMessage};
+use crate::demos::register::Registers;
 use crate::engine::perfect_disk::PerfectDisk;
 use crate::engine::{ChunkPiece, DiskDone, DiskOp, EngineConfig, Identity, SnapshotChunk, Witnessed, format};
 use crate::node::{

@@ -17,19 +17,16 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::testing::{CLUSTER, Cluster, GROUP, config, formatted_disks};
 use crate::codec::{self, ByteWriter};
 use crate::demos::register::{RegisterAnswer, RegisterCommand, Registers};
 use crate::engine::FileId;
 use crate::kernel::{
     ApplyContext, ChrApplication, Chunk, Command, Cursor, Event, Outcome, QueryContext, Schema,
 };
-use crate::node::{
-    Answer, Lifecycle, Node, NodeConfig, NodeEffect, NodeInput, Request, Route,
-};
+use crate::node::{Answer, Lifecycle, Node, NodeConfig, NodeEffect, NodeInput, Request, Route};
+use crate::testing::{CLUSTER, Cluster, GROUP, config, formatted_disks};
 use crate::types::{
-    Blob, ClientId, GroupInit, Monotonic, NodeId, Now, RequestNumber,
-    SessionId, Timestamp, Wall, usize_of,
+    Blob, ClientId, GroupInit, Monotonic, NodeId, Now, RequestNumber, SessionId, Timestamp, Wall, usize_of,
 };
 
 impl Cluster<Registers> {

@@ -4,9 +4,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::catalog::{CatalogQuery, Topic};
+use crate::events::{EventsQuery, EventsView, First};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::demos::post::Letter;
-use crate::events::{EventsQuery, EventsView, First};
 use chronon_core::kernel::SideEffectId;
 use chronon_core::types::Blob;
 

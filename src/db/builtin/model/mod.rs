@@ -7,12 +7,12 @@ use alloc::vec::Vec;
 use crate::catalog::access::{AccessPage, AccessQuery};
 use crate::catalog::{CatalogQuery, CatalogState, Topic, TopicEntry};
 use crate::coordinator::{Coordinated, CoordinatorQuery};
+use crate::events::{EventsQuery, EventsState, EventsView};
+use crate::placement::{MapQuery, MapView};
 use chronon_core::demos::bank::BankState;
 use chronon_core::demos::post::{Letter, PostState};
 use chronon_core::demos::register::RegisterState;
-use crate::events::{EventsQuery, EventsState, EventsView};
 use chronon_core::kernel::SideEffectId;
-use crate::placement::{MapQuery, MapView};
 use chronon_core::types::Blob;
 
 /// A decoded query, with the state that answers it.

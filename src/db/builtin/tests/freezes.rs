@@ -3,12 +3,12 @@
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use chronon_core::testing::{Cluster, GROUP};
 use crate::builtin::{Builtin, BuiltinQuery, BuiltinView};
-use chronon_core::codec;
 use crate::events::{EventsCommand, EventsQuery, EventsView, TopicConfig};
+use chronon_core::codec;
 use chronon_core::kernel::{Command, FREEZES_MAX, FreezeAnswer, FreezeId, FreezeRequest};
 use chronon_core::node::{About, Freshness, NodeInput, Query, QueryAnswer, Request, Route};
+use chronon_core::testing::{Cluster, GROUP};
 use chronon_core::types::{Blob, ClientId, Nanos, RequestNumber, SessionId};
 
 const ID: FreezeId = FreezeId(1);

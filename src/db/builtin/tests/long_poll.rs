@@ -5,18 +5,16 @@ use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use chronon_core::testing::{Cluster, GROUP};
 use crate::builtin::{Builtin, BuiltinQuery, BuiltinView};
-use chronon_core::codec;
 use crate::events::{
     Deliveries, Due, EventName, EventsCommand, EventsQuery, EventsView, GrantId, GroupOptions, MemberId,
     Mode, NewEvent, Start, TopicConfig,
 };
-use chronon_core::kernel::{Command, EventPlace, Halt};
 use crate::model::PartitionName;
-use chronon_core::node::{
-    About, Answer, Freshness, Limits, NodeInput, Query, QueryAnswer, Route, Timeouts,
-};
+use chronon_core::codec;
+use chronon_core::kernel::{Command, EventPlace, Halt};
+use chronon_core::node::{About, Answer, Freshness, Limits, NodeInput, Query, QueryAnswer, Route, Timeouts};
+use chronon_core::testing::{Cluster, GROUP};
 use chronon_core::types::{Blob, ClientId, Nanos, Op, RequestNumber, SessionId, usize_of};
 
 /// A single node, with a client session and its request counter.

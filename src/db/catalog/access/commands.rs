@@ -5,9 +5,9 @@ use alloc::string::String;
 use super::error::{AccessError, IDENTITIES_MAX, TOKENS_MAX};
 use super::jwt::check_url;
 use super::{AccessState, Allotment, Identity, JwtIssuer, SavedAccess, Token, TokenId};
+use crate::model::Feature;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::kernel::Schema;
-use crate::model::Feature;
 use chronon_core::types::{Blob, Hash, Nanos, TimeReset, Timestamp, u64_of};
 
 /// A command of the catalog's schema 2. Its log form is [`AccessCommand::body`].

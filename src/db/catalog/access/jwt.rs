@@ -5,9 +5,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::AccessError;
+use crate::model::Feature;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::kernel::Schema;
-use crate::model::Feature;
 
 /// An issuer of JWTs.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]

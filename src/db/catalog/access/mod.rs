@@ -21,10 +21,10 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Bound;
 
+use crate::model::NUMBERS_SKIPPED;
 use chronon_core::codec;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
-use crate::model::NUMBERS_SKIPPED;
 use chronon_core::types::{Blob, Hash, Timestamp};
 pub use commands::{ADMIN, AccessAnswer, AccessCommand};
 pub use error::AccessError;

@@ -11,12 +11,12 @@ use super::change::TopicChange;
 use super::endpoint::Endpoint;
 use super::layout::LayoutCommand;
 use super::model::Command;
-use chronon_core::codec::{self, CodecError};
 use crate::coordinator::CoordinatorCommand;
 use crate::format::tags;
-use chronon_core::kernel::Schema;
 use crate::model::{EndpointSecrets, Feature};
 use crate::placement::PlacementCommand;
+use chronon_core::codec::{self, CodecError};
+use chronon_core::kernel::Schema;
 
 impl Command {
     pub(super) fn decode(body: &[u8]) -> Result<Self, CodecError> {

@@ -22,13 +22,13 @@ use core::slice;
 use crate::catalog::change::{Edit, TopicChange};
 use crate::catalog::layout::{LayoutCommand, TopicEntry};
 use crate::catalog::{CatalogCommand, Endpoint, Topic};
+use crate::events::TopicConfig;
+use crate::format::tags;
+use crate::model::Retention;
 use chronon_core::codec::fields::{Fields, put};
 use chronon_core::codec::wire::error::{DecodeError, EncodeError};
 use chronon_core::codec::wire::{self, Decode, Decoder, Encode, Encoder};
 use chronon_core::codec::{self, CodecError};
-use crate::events::TopicConfig;
-use crate::format::tags;
-use crate::model::Retention;
 use chronon_core::types::Blob;
 
 // The tags are even, because a build that skipped one of these fields would mishandle the topic.

@@ -4,11 +4,11 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use crate::catalog::{Catalog, CatalogCommand, CatalogState, ChangeAnswer, Endpoint, TopicChange};
-use chronon_core::codec;
 use crate::events::TopicConfig;
 use crate::format::fields::LOG_KEPT_MAX;
-use chronon_core::kernel::{ChrApplication, Cursor, Schema};
 use crate::model::{EndpointSecrets, Retention};
+use chronon_core::codec;
+use chronon_core::kernel::{ChrApplication, Cursor, Schema};
 use chronon_core::types::{Nanos, Prng, Timestamp, u64_of, usize_of};
 
 fn changes(headers: &[(&str, &str)]) -> [TopicChange; 2] {

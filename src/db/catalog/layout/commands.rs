@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 
 use super::{Layout, Split};
 use crate::catalog::{CatalogError, CatalogState, PARTITIONS_MAX, Topic};
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::{KeyHalf, SPLIT_DEPTH_MAX, TopicConfig};
 use crate::placement::PlacementError;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Protocol, u64_of};
 
 /// A command of the catalog's schema 2. Its log form is [`LayoutCommand::body`], and its answer is a

@@ -16,8 +16,8 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::{KeyHalf, SplitKey};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{GroupId, Protocol, usize_of};
 pub use commands::{LayoutCommand, LayoutError};
 pub use query::{RestoreMark, TopicEntry};

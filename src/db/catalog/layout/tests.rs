@@ -8,8 +8,8 @@ use alloc::{format, vec};
 use super::{Layout, LayoutCommand, LayoutError};
 use crate::catalog::{Catalog, CatalogCommand, CatalogError, CatalogState, ChangeAnswer, Topic, TopicChange};
 use crate::events::{Due, EventName, NewEvent, SplitKey, TopicConfig};
-use chronon_core::kernel::{ChrApplication, Cursor, Schema};
 use crate::placement::{Change, Members, NodeReport, PlacementCommand, PlacementError};
+use chronon_core::kernel::{ChrApplication, Cursor, Schema};
 use chronon_core::types::{ClusterId, GroupId, GroupInit, NodeId, Protocol, Timestamp};
 
 type Changed = Result<(Topic, Layout), LayoutError>;

@@ -3,9 +3,9 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::error::Refusal;
 use crate::events::api::values::{GrantId, GroupOptions, Stored};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 // The structs of the replies have the same names as these two.
 use self::{Published as PublishResult, Settled as SettleResult};
 use crate::events::api::job_values::CancelledEvent;

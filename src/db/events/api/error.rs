@@ -2,9 +2,9 @@
 
 use alloc::string::{String, ToString};
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::topic::NAME_BYTES_MAX;
 use crate::model::PartitionName;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::u64_of;
 
 /// The reason that a command was refused. The state is unchanged.

@@ -7,9 +7,9 @@ use super::log_values::LogId;
 use super::trail::DeliveryAttempt;
 use super::values::Stored;
 use super::view::EventView;
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::status::EventStatus;
 use crate::model::PartitionName;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::Timestamp;
 
 /// The work that a transaction has staged in one consensus group.

@@ -4,10 +4,10 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::GroupLimits;
 use crate::events::api::log_values::LogId;
 use crate::events::api::values::Stored;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Blob, Nanos, Timestamp};
 
 /// The place of an unfinished event in its partition.

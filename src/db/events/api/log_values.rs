@@ -3,12 +3,12 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::error::Refusal;
 use crate::events::api::values::{Due, GrantId, MemberId, NewEvent, RestoredEvent};
 use crate::events::name::EventName;
 use crate::events::status::EventStatus;
 use crate::model::PartitionName;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Blob, Timestamp};
 
 /// The effect of compression on the retained records among 1,024 sequence numbers.

@@ -2,9 +2,9 @@
 
 use alloc::vec::Vec;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::log_values::{Grace, LogId};
 use crate::events::api::values::Stored;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::Timestamp;
 
 /// A read of one partition.

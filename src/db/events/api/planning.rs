@@ -5,9 +5,9 @@ use alloc::vec::Vec;
 
 use super::values::{NewEvent, Rule};
 use super::view::RecurringView;
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::name::{EventName, NameHash};
 use crate::model::PartitionName;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::Op;
 
 /// A new or changed schedule that continues where its predecessor's plan ends.

@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::Rate;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::Nanos;
 
 /// The hash of the flow or the task that a limit applies to, or `None` for the whole group.

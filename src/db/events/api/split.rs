@@ -9,10 +9,10 @@
 
 use alloc::string::String;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::JobOptions;
 use crate::events::api::values::{GrantId, GroupOptions, NewEvent};
 use crate::events::name::NameHash;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::Hash;
 
 /// The part of an event that decides whether a split moves it.

@@ -3,12 +3,12 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::split::KeyHalf;
 use crate::events::api::values::{DeadLetter, GroupOptions, Holder, MemberId, Rule, Stored};
 use crate::events::name::EventName;
 use crate::events::topic::TopicConfig;
 use crate::model::PartitionName;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Op, Timestamp};
 
 /// The start of a listing of retained events.

@@ -4,9 +4,9 @@
 use core::ops::{Bound, RangeInclusive};
 
 use super::{Backlog, Ready};
+use crate::events::seqs::{PackedQueue, Page, Queued, SavedStretch};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::{IntervalSet, PersistentMap};
-use crate::events::seqs::{PackedQueue, Page, Queued, SavedStretch};
 use chronon_core::types::{TimeReset, Timestamp, usize_of};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

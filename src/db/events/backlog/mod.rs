@@ -10,11 +10,11 @@ mod ready_map;
 mod savings;
 mod stamps;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::collections::IntervalSet;
 use crate::events::api::values::Stored;
 use crate::events::bounds::Bounds;
 use crate::events::schedule::{Due, Record};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::IntervalSet;
 use chronon_core::types::{TimeReset, Timestamp};
 use cold::ColdEvents;
 pub(in crate::events) use cold::Stage;

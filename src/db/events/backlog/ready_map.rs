@@ -11,10 +11,10 @@ use core::ops::{Bound, Range};
 use core::{fmt, iter};
 
 use super::Ready;
-use chronon_core::collections::PersistentMap;
 use crate::events::api::values::Stored;
 use crate::events::name::NameTag;
 use crate::events::schedule::Record;
+use chronon_core::collections::PersistentMap;
 use chronon_core::types::{Timestamp, u64_of, usize_of};
 
 /// Ready events by sequence number. Cloning it takes constant time.

@@ -4,8 +4,8 @@
 
 use core::ops::Bound;
 
-use chronon_core::collections::PersistentMap;
 use crate::events::api::log_values::{RecordBatch, Saving};
+use chronon_core::collections::PersistentMap;
 use chronon_core::types::{u64_of, usize_of};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

@@ -2,12 +2,12 @@
 
 use alloc::string::String;
 
-use chronon_core::collections::sorted::SortedSet;
 use crate::events::EventsState;
 use crate::events::agenda::Alarm;
 use crate::events::api::fate_view::{Activity, GroupActivity};
 use crate::events::partition::Partition;
 use crate::model::PartitionName;
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::types::u64_of;
 
 impl EventsState {

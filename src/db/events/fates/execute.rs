@@ -17,8 +17,8 @@ use crate::events::name::{EventName, NameHash};
 use crate::events::partition::{Partition, due_ms, expires_ms};
 use crate::events::schedule::{Slot, at_ms};
 use crate::events::{BATCH_MAX, EventsState};
-use chronon_core::kernel::Schema;
 use crate::model::{Feature, PartitionName};
+use chronon_core::kernel::Schema;
 use chronon_core::types::{Timestamp, usize_of};
 
 impl EventsState {

@@ -3,7 +3,6 @@
 use alloc::vec::Vec;
 
 use super::EventStatus;
-use chronon_core::collections::sorted::Order as _;
 use crate::events::api::fate_view::{FateReport, NamedEvents, StagedPage, StagedRow, Statuses};
 use crate::events::api::log_view::{LogRead, StablePage};
 use crate::events::api::query_answer::EventsView;
@@ -13,6 +12,7 @@ use crate::events::log_state::Owner;
 use crate::events::name::{EventName, NameHash};
 use crate::events::partition::Partition;
 use crate::events::{EventsState, LogId};
+use chronon_core::collections::sorted::Order as _;
 
 impl EventsState {
     pub(in crate::events) fn logs_view(&self, reads: &[LogRead], bytes_max: u32) -> EventsView {

@@ -9,7 +9,6 @@ use super::EventStatus::{
     Buffered, Cancelled, Dead, Discarded, Dropped, Expired, Filtered, Open, Processed, Ready, Scheduled,
     Skipped,
 };
-use chronon_core::codec;
 use crate::events::tests::{Fixture, event, name, options, settlement};
 use crate::events::{
     Disposition, Due, EventName, EventsAnswer, EventsCommand, EventsError, EventsQuery, EventsView, Expires,
@@ -17,6 +16,7 @@ use crate::events::{
     Succession, TopicConfig, snapshot,
 };
 use crate::model::PartitionName;
+use chronon_core::codec;
 use chronon_core::types::{Blob, Nanos};
 
 fn tracking(kept_max: u64, config: TopicConfig) -> Fixture {

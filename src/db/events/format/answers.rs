@@ -14,14 +14,16 @@ use alloc::vec::Vec;
 use super::commands::Family;
 use super::folded::Folded;
 use super::layouts::{layouts, unknown_variant};
-use chronon_core::codec::wire::error::{DecodeError, EncodeError};
-use chronon_core::codec::wire::{Decode, DecodeDerive, Decoder, Encode, EncodeDerive, Encoder, impl_borrow_decode};
-use chronon_core::codec::{self, CodecError};
 use crate::events::api::answer::EventsAnswer;
 use crate::events::api::error::{EventsError, Refusal};
 use crate::events::api::log_values::AppendError;
 use crate::format::tags;
 use crate::model::Form;
+use chronon_core::codec::wire::error::{DecodeError, EncodeError};
+use chronon_core::codec::wire::{
+    Decode, DecodeDerive, Decoder, Encode, EncodeDerive, Encoder, impl_borrow_decode,
+};
+use chronon_core::codec::{self, CodecError};
 
 /// The form and the family of a command, which select the bytes of its answer.
 #[derive(Clone, Copy, Debug)]

@@ -12,7 +12,6 @@ use super::compressed::Compressed;
 use super::envelope::{Carriers, Encoding, Envelope};
 use super::packed::owned;
 use super::positional;
-use chronon_core::codec::{self, CodecError};
 use crate::events::api::command::EventsCommand;
 use crate::events::api::jobs::WORKER_BYTES_MAX;
 use crate::events::api::values::NewEvent;
@@ -20,6 +19,7 @@ use crate::events::event::FieldTable;
 use crate::events::in_place::{EventInPlace, FieldBytes, JobField, PublishInPlace};
 use crate::format::tags;
 use crate::model::{Feature, Form, PartitionName};
+use chronon_core::codec::{self, CodecError};
 use chronon_core::types::{Blob, usize_of};
 
 /// A decoded body.

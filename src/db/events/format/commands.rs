@@ -12,13 +12,13 @@
 use alloc::vec::Vec;
 
 use super::layouts::{layouts, unknown_variant};
-use chronon_core::codec::wire::error::{DecodeError, EncodeError};
-use chronon_core::codec::wire::{Decode, Decoder, Encode, Encoder};
 use crate::events::api::command::{EventsCommand, SettleNotes, Succession};
 use crate::events::api::values::{PastName, RestoredEvent, Settlement};
 use crate::events::status::EventStatus;
 use crate::format::tags;
 use crate::model::PartitionName;
+use chronon_core::codec::wire::error::{DecodeError, EncodeError};
+use chronon_core::codec::wire::{Decode, Decoder, Encode, Encoder};
 
 /// The family of a command's bytes. The folded form of its answer depends on it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -9,8 +9,8 @@ use alloc::vec::Vec;
 use miniz_oxide::deflate::compress_to_vec;
 use miniz_oxide::inflate::decompress_to_vec_with_limit;
 
-use chronon_core::codec::{self, CodecError};
 use crate::format::tags;
+use chronon_core::codec::{self, CodecError};
 use chronon_core::types::{Blob, usize_of};
 
 /// Unstable: a compressed body.

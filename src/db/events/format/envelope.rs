@@ -28,10 +28,6 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use chronon_core::codec::fields::{Fields, put};
-use chronon_core::codec::wire::error::{DecodeError, EncodeError};
-use chronon_core::codec::wire::{self, Decode, Decoder, Encode, Encoder};
-use chronon_core::codec::{self, CodecError};
 use crate::events::api::jobs::AttemptReport;
 use crate::events::api::log_values::RecordChange;
 use crate::events::api::planning::ScheduleGuard;
@@ -40,6 +36,10 @@ use crate::events::name::EventHashes;
 use crate::events::topic::TopicConfig;
 use crate::format::tags;
 use crate::model::{Form, PartitionName, Retention};
+use chronon_core::codec::fields::{Fields, put};
+use chronon_core::codec::wire::error::{DecodeError, EncodeError};
+use chronon_core::codec::wire::{self, Decode, Decoder, Encode, Encoder};
+use chronon_core::codec::{self, CodecError};
 use chronon_core::types::Blob;
 
 // The tags are even, because a build that skipped one of these fields would misread the command.

@@ -29,11 +29,11 @@ use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
+use crate::events::event::{FieldRow, FieldTable, OptionalFields};
 use chronon_core::codec::fields::{Fields, put};
 use chronon_core::codec::wire::error::{DecodeError, EncodeError};
 use chronon_core::codec::wire::{self, Decode, Decoder, Encode, Encoder};
 use chronon_core::codec::{self, CodecError};
-use crate::events::event::{FieldRow, FieldTable, OptionalFields};
 use chronon_core::types::{Blob, u64_of, usize_of};
 
 // The tags are even, because a build that skipped one of these fields would mishandle the event.

@@ -4,10 +4,10 @@
 
 use alloc::vec::Vec;
 
-use chronon_core::codec::wire::error::EncodeError;
-use chronon_core::codec::wire::{Encode, Encoder};
 use crate::events::api::answer::Published;
 use crate::events::api::error::Refusal;
+use chronon_core::codec::wire::error::EncodeError;
+use chronon_core::codec::wire::{Encode, Encoder};
 
 pub(super) struct Folded<'a>(pub &'a Published);
 

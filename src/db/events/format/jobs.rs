@@ -6,10 +6,10 @@
 use alloc::boxed::Box;
 use alloc::string::ToString;
 
-use chronon_core::codec::wire::error::{DecodeError, EncodeError};
-use chronon_core::codec::wire::{self, Decode, Decoder, Encode, Encoder};
 use crate::events::api::jobs::{GroupLimits, JobOptions};
 use crate::events::job_state::{Job, KeyedStep};
+use chronon_core::codec::wire::error::{DecodeError, EncodeError};
+use chronon_core::codec::wire::{self, Decode, Decoder, Encode, Encoder};
 
 impl Encode for JobOptions {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {

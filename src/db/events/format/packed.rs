@@ -8,12 +8,12 @@ use bytes::Bytes;
 
 use super::envelope::{Encoding, Envelope};
 use super::positional::{put_event, take_event};
-use chronon_core::codec;
 use crate::events::event::{EventData, EventRef, FieldTable, OptionalFields};
 use crate::events::in_place::EventInPlace;
 use crate::events::name::{EventHashes, EventName};
 use crate::format::tags;
 use crate::model::PartitionName;
+use chronon_core::codec;
 use chronon_core::types::Blob;
 
 /// A list of events. Each method that takes an index panics if the list has no such event.

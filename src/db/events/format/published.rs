@@ -7,10 +7,10 @@ use bytes::Bytes;
 use super::envelope::Envelope;
 use super::packed::{PackedEvent, owned};
 use super::positional::take_event;
-use chronon_core::codec;
 use crate::events::api::values::NewEvent;
 use crate::events::event::{EventData, FieldTable};
 use crate::format::tags;
+use chronon_core::codec;
 
 /// An index of the events in an encoded `Publish` command. It stores only the start of each event.
 #[derive(Debug)]

@@ -12,11 +12,11 @@
 use alloc::vec::Vec;
 
 use super::layouts::{layouts, unknown_variant};
-use chronon_core::codec::wire::error::{DecodeError, EncodeError};
-use chronon_core::codec::wire::{Decode, Decoder, Encode, Encoder, impl_borrow_decode};
 use crate::events::api::log_view::{LogPage, StablePage};
 use crate::events::api::query::EventsQuery;
 use crate::events::api::query_answer::EventsView;
+use chronon_core::codec::wire::error::{DecodeError, EncodeError};
+use chronon_core::codec::wire::{Decode, Decoder, Encode, Encoder, impl_borrow_decode};
 
 /// A query or its answer in the bytes of version 0.1.0.
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -11,15 +11,15 @@ use bytes::Bytes;
 
 use super::positional::{skip, skip_event, take_bytes, take_length};
 use super::{Envelope, PublishedEvents};
-use chronon_core::codec::{self, wire};
 use crate::events::event::FieldTable;
 use crate::events::{
     Ending, EventStatus, EventsState, Holder, LogId, MarkedRecord, ProducerSequence, RecordBatch, StagedAck,
     Stored,
 };
 use crate::format::tags;
-use chronon_core::kernel::{COMMAND_OVERHEAD_BYTES, commands};
 use crate::model::Feature;
+use chronon_core::codec::{self, wire};
+use chronon_core::kernel::{COMMAND_OVERHEAD_BYTES, commands};
 use chronon_core::types::slices::{Excerpt, ItemPlace, SLICE_BYTES, Slice, Slicer};
 use chronon_core::types::{Blob, Timestamp};
 

@@ -9,8 +9,8 @@ use core::ops::Range;
 use super::commands::Positional;
 use super::slices::SLICER;
 use super::{Encoding, Envelope, ExcerptContent, positional};
-use chronon_core::codec;
 use crate::events::event::{FieldTable, OptionalFields};
+use chronon_core::codec;
 
 use crate::events::{
     Carried, Due, Ending, EventName, EventStatus, EventsCommand, Expires, Holder, LogId, NewEvent,

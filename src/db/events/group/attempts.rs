@@ -9,9 +9,9 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::Group;
+use crate::events::api::trail::{AttemptOutcome, DeliveryAttempt};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::NumberRun;
-use crate::events::api::trail::{AttemptOutcome, DeliveryAttempt};
 use chronon_core::types::Timestamp;
 
 /// The history of a delivery whose only attempt succeeded.

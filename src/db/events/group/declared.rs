@@ -10,10 +10,10 @@ use core::ops::Bound;
 use super::flows::Place;
 use super::sorting::Sorting;
 use super::{Group, GroupKey, Moment};
-use chronon_core::collections::PersistentMap;
 use crate::events::agenda::Agenda;
 use crate::events::api::jobs::DeclaredTask;
 use crate::events::job_state::{Job, JobState, task_hash};
+use chronon_core::collections::PersistentMap;
 
 impl Group {
     pub(in crate::events) fn declare(&mut self, tasks: &[DeclaredTask]) {

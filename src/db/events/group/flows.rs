@@ -12,11 +12,11 @@
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::collections::PersistentMap;
 use crate::events::api::jobs::PRIORITY_LOWEST;
 use crate::events::job_state::Lane;
 use crate::events::seqs::{PackedQueue, Queued, merged};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use chronon_core::types::Op;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

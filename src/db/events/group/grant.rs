@@ -7,11 +7,11 @@ use super::flows::Place;
 use super::members::Member;
 use super::sorting::{Candidate, SORTED_MAX, Sorting};
 use super::{Group, GroupKey, Moment, Open};
-use chronon_core::collections::NumberRun;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::values::{GrantId, MemberId, Mode};
 use crate::events::job_state::{Job, JobState, Lanes};
 use crate::events::seqs::Queued;
+use chronon_core::collections::NumberRun;
 use chronon_core::types::{Timestamp, u64_of, usize_of};
 
 /// The queue that an event was buffered in.

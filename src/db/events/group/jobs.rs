@@ -19,8 +19,6 @@ use super::limits::{Allowance, OutdatedPaces, Pace};
 use super::steps::Steps;
 use super::stopping::Stopping;
 use super::{Group, GroupKey, Moment, Open};
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::collections::PersistentMap;
 use crate::events::agenda::Agenda;
 use crate::events::api::job_values::AttemptDetail;
 use crate::events::api::jobs::WORKER_BYTES_MAX;
@@ -28,6 +26,8 @@ use crate::events::api::tasks::TaskRuns;
 use crate::events::api::values::MemberId;
 use crate::events::job_state::{Job, Lane, Terms};
 use crate::model::ENDPOINT_GROUP_PREFIX;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use chronon_core::types::{Hash, Nanos, Timestamp, u64_of};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

@@ -11,10 +11,10 @@
 //!   below the watermark, so the acknowledgement that follows would lose the event.
 
 use super::{Ended, Group, GroupKey, Moment, Open};
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::BATCH_MAX;
 use crate::events::agenda::Agenda;
 use crate::events::api::values::{Disposition, MemberId, Settlement};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Op, Timestamp};
 
 /// An attempt that ended without a settlement from its member.

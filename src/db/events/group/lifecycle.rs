@@ -10,9 +10,9 @@
 
 use super::limits::tasks::NamedLimits;
 use super::{Group, GroupKey, Head};
+use crate::events::agenda::{Agenda, Alarm};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
-use crate::events::agenda::{Agenda, Alarm};
 use chronon_core::types::Op;
 
 /// The reason that a group is retiring.

@@ -5,10 +5,10 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::{Group, GroupKey, Moment};
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::error::EventsError;
 use crate::events::api::values::{GrantId, MemberId};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Nanos, Op, Timestamp, u64_of};
 
 /// A member and its open deliveries.

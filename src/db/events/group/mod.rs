@@ -57,13 +57,13 @@ pub(in crate::events) use settle::Ended;
 pub(in crate::events) use sorting::{Candidate, SORTED_MAX, Sorting};
 pub(in crate::events) use status::{delivery_state, delivery_status};
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::collections::{IntervalSet, PersistentMap, RunMap};
 use crate::events::api::error::EventsError;
 use crate::events::api::trail::DeliveryAttempt;
 use crate::events::api::values::{DeadLetter, GrantId, GroupOptions, MemberId};
 use crate::events::gaps::Gaps;
 use crate::events::status::EventStatus;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::{IntervalSet, PersistentMap, RunMap};
 use chronon_core::types::{Nanos, Op, Timestamp, u64_of};
 
 /// The consensus time and op of the log entry that is being applied.

@@ -10,12 +10,12 @@ use super::saved_jobs::{JobsKey, JobsRow};
 use super::{
     Backoff, DeadLetter, DeliveryAttempt, Group, GroupKey, Member, Open, Overdue, Success, Unsettled,
 };
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::collections::{IntervalSet, PersistentMap, RunMap};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::values::MemberId;
 use crate::events::seqs::{SavedStretch, SetPart, parts_of};
 use crate::events::status::EventStatus;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::{IntervalSet, PersistentMap, RunMap};
 use chronon_core::kernel::Schema;
 use chronon_core::types::{TimeReset, Timestamp};
 

@@ -14,12 +14,12 @@ use super::limits::{Allowance, OutdatedPaces, Pace};
 use super::steps::Reached;
 use super::stopping::Stopping;
 use super::{Group, GroupKey};
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
 use crate::events::api::jobs::PRIORITY_LOWEST;
 use crate::events::api::tasks::TaskRuns;
 use crate::events::api::values::MemberId;
 use crate::events::job_state::{Lane, Rows, rows_after};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::TimeReset;
 
 /// The key of a row: its section, and its key there. Rows are written in this order.

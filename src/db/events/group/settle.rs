@@ -7,14 +7,14 @@ use alloc::string::{String, ToString};
 
 use super::repeats::REPEAT_ATTEMPTS;
 use super::{Backoff, DeadLetter, Group, GroupKey, Moment, Open, Unsettled};
-use chronon_core::collections::NumberRun;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::trail::AttemptOutcome;
 use crate::events::api::values::{Disposition, MemberId, Mode, Settlement};
 use crate::events::job_state::Terms;
 use crate::events::topic::WHY_BYTES_MAX;
-use chronon_core::kernel::Schema;
 use crate::model::Feature;
+use chronon_core::collections::NumberRun;
+use chronon_core::kernel::Schema;
 use chronon_core::types::{Nanos, u64_of};
 
 /// Proof that a group has finished with an event permanently. Only this module can create one.

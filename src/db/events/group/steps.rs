@@ -8,11 +8,11 @@
 //! * A waiting step is in no queue of the group, and stays in memory.
 
 use super::Group;
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::collections::PersistentMap;
 use crate::events::api::tasks::Step;
 use crate::events::api::values::Mode;
 use crate::events::job_state::{Job, KeyedStep};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 
 /// The steps that a group has reached, and not finished with.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

@@ -6,9 +6,9 @@
 use core::num::NonZeroU64;
 
 use super::{Group, GroupKey};
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::values::MemberId;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::Timestamp;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]

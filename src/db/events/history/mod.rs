@@ -35,10 +35,10 @@ use super::group::Group;
 use super::partition::Partition;
 use super::references::span_end;
 use super::schedule::Slot;
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::collections::PersistentMap;
 use crate::events::api::history::{HistoryCommand, HistoryObject, HistoryView, UnusedObjects};
 use crate::model::{PartitionName, Retention};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use chronon_core::types::{Op, u64_of};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

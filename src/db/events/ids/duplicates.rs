@@ -6,10 +6,10 @@
 
 use core::ops::Bound;
 
-use chronon_core::collections::PersistentMap;
 use crate::events::ids::{Fate, Named};
 use crate::events::name::NameTag;
 use crate::events::topic::TopicConfig;
+use chronon_core::collections::PersistentMap;
 use chronon_core::types::{Timestamp, u64_of};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

@@ -5,10 +5,10 @@
 
 use core::ops::Bound;
 
-use chronon_core::collections::PersistentMap;
 use crate::events::ids::Fate;
 use crate::events::name::NameTag;
 use crate::events::schedule::Slot;
+use chronon_core::collections::PersistentMap;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(in crate::events) struct KeyedEvents {

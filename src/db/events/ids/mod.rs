@@ -21,14 +21,14 @@ pub(in crate::events) use self::cold::ColdIds;
 use self::duplicates::Duplicates;
 use self::keyed::KeyedEvents;
 pub(in crate::events) use self::sweep::Sweep;
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::collections::{PersistentMap, RadixMap};
 use crate::events::api::error::EventsError;
 use crate::events::api::values::{PastEnd, PastName};
 use crate::events::api::view::EventState;
 use crate::events::name::{EventName, NameHash, NameTag};
 use crate::events::schedule::Slot;
 use crate::events::status::EventStatus;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::{PersistentMap, RadixMap};
 use chronon_core::types::{Nanos, Timestamp, u64_of};
 
 /// The stored form of [`EventState`]. A scheduled event also has its due time, which locates it in

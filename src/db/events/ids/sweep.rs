@@ -6,8 +6,8 @@
 use alloc::vec::Vec;
 
 use super::{Ids, Named};
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::name::NameHash;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Nanos, TimeReset, Timestamp};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]

@@ -3,10 +3,10 @@
 use alloc::boxed::Box;
 use core::num::NonZeroU64;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::{JobOptions, PRIORITY_LOWEST};
 use crate::events::api::tasks::Step;
 use crate::events::name::ordering_hash;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Nanos, Timestamp};
 
 /// The options of an event. The default stands for an event that has none.

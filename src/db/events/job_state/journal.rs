@@ -12,10 +12,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
+use crate::events::api::job_values::AttemptDetail;
 use chronon_core::codec;
 use chronon_core::codec::wire::{self, DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
-use crate::events::api::job_values::AttemptDetail;
 use chronon_core::types::{Blob, u64_of};
 
 /// A note that a [`Journal`] can hold.

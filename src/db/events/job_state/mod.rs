@@ -20,10 +20,10 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::num::NonZeroU64;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::collections::PersistentMap;
 use crate::events::api::tasks::COUNTED_TASKS_MAX;
 use crate::events::api::values::GrantId;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use notices::Notices;
 use trails::Trails;
 

@@ -4,9 +4,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
+use crate::events::api::job_values::{Notice, NoticeSubject, WrittenNotice};
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::PersistentMap;
-use crate::events::api::job_values::{Notice, NoticeSubject, WrittenNotice};
 use chronon_core::types::Timestamp;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

@@ -9,10 +9,10 @@ use super::job::Job;
 use super::journal::{JournalHead, Part};
 use super::notices::NoticeCounts;
 use super::{JobHead, JobState};
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::collections::PersistentMap;
 use crate::events::api::job_values::Notice;
 use crate::events::api::trail::{Cancellation, Redrive};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use chronon_core::types::TimeReset;
 
 /// The key of a row: its section, and its key there. Rows are written in this order.

@@ -8,9 +8,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
+use crate::events::api::trail::{Cancellation, Redrive};
 use chronon_core::collections::PersistentMap;
 use chronon_core::collections::sorted::Order as _;
-use crate::events::api::trail::{Cancellation, Redrive};
 
 /// The first three maps number their entries in order of arrival.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

@@ -7,13 +7,13 @@ mod uncommitted;
 
 use core::ops::{Bound, Range};
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::collections::PersistentMap;
 use crate::events::api::log_values::Saving;
 use crate::events::api::log_view::{Cleaning, Hold};
 use crate::events::backlog::Backlog;
 use crate::events::name::{NameHash, NameTag};
 use crate::events::schedule::Record;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use chronon_core::types::{Op, TimeReset, Timestamp};
 pub(in crate::events) use participants::{ParticipantKey, ParticipantRow, Participants};
 use producers::{Producer, Producers};

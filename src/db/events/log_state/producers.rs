@@ -2,10 +2,10 @@
 
 use alloc::vec::Vec;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
-use chronon_core::collections::PersistentMap;
 use crate::events::api::log_values::{AppendError, ProducerSequence};
 use crate::events::api::log_view::ProducerView;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
+use chronon_core::collections::PersistentMap;
 use chronon_core::types::{Nanos, Timestamp};
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

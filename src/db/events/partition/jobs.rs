@@ -5,7 +5,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Partition, due_ms};
-use chronon_core::collections::sorted::SortedSet;
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::Delivery;
 use crate::events::api::error::EventsError;
@@ -18,6 +17,7 @@ use crate::events::in_place::EventInPlace;
 use crate::events::job_state::{Job, JobResult, KeyedStep, Stay, Subject};
 use crate::events::name::NameHash;
 use crate::model::Feature;
+use chronon_core::collections::sorted::SortedSet;
 use chronon_core::types::{Blob, Nanos, Timestamp};
 
 impl Partition {

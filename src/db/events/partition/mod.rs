@@ -26,7 +26,6 @@ use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
-use chronon_core::collections::{IntervalSet, PersistentMap};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::answer::{Deliveries, Published};
 use crate::events::api::error::{EventsError, Refusal, check_name};
@@ -48,10 +47,11 @@ use crate::events::references::References;
 use crate::events::schedule::{self, Record, Schedule, Slot, at_ms};
 use crate::events::status::EventStatus;
 use crate::events::topic::{KEY_BYTES_MAX, MESSAGE_ID_BYTES_MAX, META_BYTES_MAX, TopicConfig};
-use chronon_core::kernel::Schema;
 use crate::model::{Feature, PartitionName};
-use chronon_core::types::{Nanos, Timestamp, u64_of};
 pub(in crate::events) use batches::Changes;
+use chronon_core::collections::{IntervalSet, PersistentMap};
+use chronon_core::kernel::Schema;
+use chronon_core::types::{Nanos, Timestamp, u64_of};
 use singletons::Overlap;
 
 /// A partition. Its consumer groups are numbered in order of creation.

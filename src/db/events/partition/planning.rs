@@ -4,7 +4,6 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use chronon_core::collections::sorted::Order as _;
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::answer::{EventsAnswer, Published};
 use crate::events::api::error::{EventsError, check_name};
@@ -21,6 +20,7 @@ use crate::events::recurring::{
 };
 use crate::events::schedule::at_ms;
 use crate::model::Feature;
+use chronon_core::collections::sorted::Order as _;
 use chronon_core::types::{Timestamp, u64_of};
 
 impl Partition {

@@ -2,7 +2,6 @@
 
 use alloc::vec::Vec;
 
-use chronon_core::collections::NumberRun;
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::{EventsAnswer, Settled};
 use crate::events::api::error::EventsError;
@@ -13,6 +12,7 @@ use crate::events::group::Open;
 use crate::events::partition::Partition;
 use crate::events::status::EventStatus;
 use crate::model::Feature;
+use chronon_core::collections::NumberRun;
 
 impl Partition {
     /// Applies settlements and renews the member's lease. Each settlement has a flag that is true

@@ -7,7 +7,6 @@
 
 use alloc::vec::Vec;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
 use crate::events::api::answer::Published;
 use crate::events::api::error::{EventsError, Refusal};
@@ -17,6 +16,7 @@ use crate::events::group::Moment;
 use crate::events::in_place::EventInPlace;
 use crate::events::name::EventHashes;
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::Timestamp;
 
 /// The splits that a partition has taken part in. The default has none.

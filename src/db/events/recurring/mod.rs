@@ -18,11 +18,11 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::answer::EventsAnswer;
 use crate::events::api::error::{EventsError, check_name};
 use crate::events::api::values::{Rule, Stored};
 use crate::events::name::EventName;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Op, TimeReset, Timestamp};
 pub(in crate::events) use table::Schedules;
 

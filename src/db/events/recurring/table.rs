@@ -3,9 +3,9 @@
 use alloc::string::String;
 use core::ops::Bound;
 
-use chronon_core::collections::PersistentMap;
 use crate::events::name::NameHash;
 use crate::events::recurring::Recurring;
+use chronon_core::collections::PersistentMap;
 
 /// Schedules are numbered in order of creation.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

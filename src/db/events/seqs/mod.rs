@@ -4,10 +4,10 @@ mod packed;
 
 pub(in crate::events) use packed::{PackedQueue, Page, Queued, merged};
 
+use crate::model::Feature;
 use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::collections::{IntervalSet, Stretch};
 use chronon_core::kernel::Schema;
-use crate::model::Feature;
 
 /// The stored form of a [`Stretch`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Encode, Decode)]

@@ -12,8 +12,8 @@ use crate::events::{
     Due, EventsAnswer, EventsCommand, EventsError, Forwarded, GrantId, LogId, Published, Refusal,
     RestoredEvent, Source, StagedPart, TopicConfig,
 };
-use chronon_core::kernel::Schema;
 use crate::model::PartitionName;
+use chronon_core::kernel::Schema;
 use chronon_core::types::{Blob, Timestamp};
 
 /// Returns commands that each accept one event.

@@ -5,15 +5,15 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::{Fixture, event};
-use chronon_core::codec;
 use crate::events::format::Encoding;
 use crate::events::{
     Due, Events, EventsAnswer, EventsCommand, EventsError, EventsState, Forwarded, GrantId, KeyHalf, LogId,
     Published, Refusal, Source, StagedPart, TopicConfig,
 };
 use crate::format::fields::LOG_KEPT_MAX;
-use chronon_core::kernel::{ChrApplication, Cursor, Schema};
 use crate::model::{Form, PartitionName, Retention};
+use chronon_core::codec;
+use chronon_core::kernel::{ChrApplication, Cursor, Schema};
 use chronon_core::types::Op;
 
 fn name() -> PartitionName {

@@ -7,8 +7,8 @@ use super::{Fixture, LEASE, options};
 use crate::events::{
     CLAIM_MAX, Events, EventsCommand, EventsError, EventsState, MemberId, Mode, SettleNotes, TopicConfig,
 };
-use chronon_core::kernel::ChrApplication;
 use crate::model::PartitionName;
+use chronon_core::kernel::ChrApplication;
 use chronon_core::types::Nanos;
 
 fn is_out_of_range(command: EventsCommand) -> bool {

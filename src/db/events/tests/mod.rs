@@ -32,8 +32,8 @@ use super::{
     NewEvent, Published, Refusal, Settled, Settlement, Start, TopicConfig,
 };
 use crate::events::{EventsCommand, SettleNotes};
-use chronon_core::kernel::ChrApplication;
 use crate::model::{PartitionName, Retention};
+use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{Blob, Nanos, Op, Timestamp};
 
 pub(super) const MS: u64 = 1_000_000;

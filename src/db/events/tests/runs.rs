@@ -13,9 +13,9 @@ use crate::events::{
     Expires, FieldTable, GrantId, Held, Holder, JobOptions, MemberId, Mode, NewEvent, OptionalFields,
     SettleNotes, Settlement, TopicConfig, snapshot,
 };
+use crate::model::{PartitionName, Retention};
 use chronon_core::kernel::runs::Tuning;
 use chronon_core::testing::Twins;
-use crate::model::{PartitionName, Retention};
 use chronon_core::types::{Nanos, Op, Prng, Timestamp};
 
 struct Users {

@@ -16,8 +16,8 @@ use crate::events::{
     Forwarded, GrantId, GroupChange, MemberId, Mode, NewEvent, Rule, SettleNotes, Settlement, Source, Start,
     Succession, TopicConfig, snapshot,
 };
-use chronon_core::kernel::{ChrApplication, Cursor};
 use crate::model::{PartitionName, Retention};
+use chronon_core::kernel::{ChrApplication, Cursor};
 use chronon_core::types::{Nanos, Op, Timestamp};
 
 /// A client command, or the passing of time.

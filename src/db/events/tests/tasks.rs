@@ -6,12 +6,12 @@ use alloc::{format, vec};
 
 use super::jobs::{TAGGED, fields};
 use super::{Fixture, event, nack, options};
-use chronon_core::codec;
 use crate::events::{
     AttemptReport, DeclaredTask, Disposition, Due, EventsCommand, EventsQuery, EventsView, GroupLimits,
     JobOptions, MemberId, Mode, NamedLimit, NewEvent, RESULT_BYTES_MAX, Rate, SettleNotes, Settlement, Step,
     TASK_KEY,
 };
+use chronon_core::codec;
 use chronon_core::types::Nanos;
 
 /// Publishes calls, each with its task and its options. All have one key.

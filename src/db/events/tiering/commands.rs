@@ -15,8 +15,8 @@ use crate::events::partition::cold::{FINISHED, SCHEDULED, finished_key};
 use crate::events::partition::{IDS_FORGOTTEN_AT_ONCE, Partition};
 use crate::events::schedule::Slot;
 use crate::events::{ALARMS_MAX, EventsState, OCCURRENCES_MAX};
-use chronon_core::kernel::runs::{Needs, Upcoming};
 use crate::model::PartitionName;
+use chronon_core::kernel::runs::{Needs, Upcoming};
 use chronon_core::types::{Timestamp, u64_of, usize_of};
 
 struct Declaration<'a> {

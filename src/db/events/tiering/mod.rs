@@ -20,8 +20,8 @@ use super::partition::Partition;
 use super::partition::cold::rows::ROW_EVENTS_MAX;
 use super::partition::cold::{SCHEDULED, key_of, lane_of, name_tag};
 use super::schedule::Slot;
-use chronon_core::kernel::runs::{ColdTable, Needs, Row, RowBatch, RowKey, Tiered};
 use crate::model::PartitionName;
+use chronon_core::kernel::runs::{ColdTable, Needs, Row, RowBatch, RowKey, Tiered};
 use chronon_core::types::Timestamp;
 
 impl Tiered for EventsState {

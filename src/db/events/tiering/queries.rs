@@ -17,8 +17,8 @@ use crate::events::partition::compaction::{COLD_PARTITIONS_MAX, COLD_ROWS_MAX};
 use crate::events::reading::ROWS_MAX;
 use crate::events::schedule::Slot;
 use crate::events::{EventsState, OCCURRENCES_MAX};
-use chronon_core::kernel::runs::Needs;
 use crate::model::PartitionName;
+use chronon_core::kernel::runs::Needs;
 use chronon_core::types::{Op, u64_of};
 
 impl EventsState {

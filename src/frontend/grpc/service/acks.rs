@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::pin::pin;
 
+use chronon_core::types::{Blob, Nanos};
 use chronon_db::events::{
     AttemptReport, Disposition, RESULT_BYTES_MAX, Settled, Settlement, TRACE_BYTES_MAX, WHY_BYTES_MAX,
 };
-use chronon_core::types::{Blob, Nanos};
 use futures_util::future::{BoxFuture, lazy};
 use futures_util::stream::TryReadyChunksError;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};

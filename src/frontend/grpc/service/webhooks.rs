@@ -1,8 +1,8 @@
 //! `WebhookService`: schedules single webhooks, and manages endpoints with custom headers.
 
+use chronon_core::types::Blob;
 use chronon_db::catalog::Endpoint;
 use chronon_db::events::{Due, Expires, Published};
-use chronon_core::types::Blob;
 use tonic::{Request, Response, Status};
 
 use super::{Api, given, recurring, status};

@@ -5,8 +5,8 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use chronon_db::catalog::access::{JwtAlgorithm, JwtIssuer, JwtKey};
 use chronon_core::types::Timestamp;
+use chronon_db::catalog::access::{JwtAlgorithm, JwtIssuer, JwtKey};
 use ring::error::Unspecified;
 use ring::signature::{
     ECDSA_P256_SHA256_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,

@@ -14,8 +14,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use axum::http::HeaderValue;
-use chronon_db::catalog::access::JwtIssuer;
 use chronon_core::types::Hash;
+use chronon_db::catalog::access::JwtIssuer;
 use tokio_rustls::server::TlsStream;
 
 pub use certificate::CertificateNames;

@@ -6,8 +6,8 @@
 
 use std::num::NonZeroU32;
 
-use chronon_db::catalog::access::{Token, TokenId};
 use chronon_core::types::Hash;
+use chronon_db::catalog::access::{Token, TokenId};
 use ring::{digest, hmac, pbkdf2};
 use tokio::task::spawn_blocking;
 

@@ -3,8 +3,8 @@
 
 use std::time::Instant;
 
-use chronon_db::events::Timers;
 use chronon_core::types::Timestamp;
+use chronon_db::events::Timers;
 use serde_json::{Value, json};
 
 use super::super::resident::Resident;

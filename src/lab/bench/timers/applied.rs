@@ -11,15 +11,15 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use chronon_core::codec::{self, ByteWriter};
 use chronon_core::engine::EngineConfig;
-use chronon_db::events::{
-    ALARMS_MAX, BATCH_MAX, Due, EventName, Events, EventsCommand, EventsQuery, EventsView, First, NewEvent,
-    TopicConfig,
-};
 use chronon_core::kernel::{Batch, ChrApplication, Command, Executed, Executor, Outcome, SnapshotReader};
 use chronon_core::node::SNAPSHOT_PIECE_BYTES_MAX;
 use chronon_core::types::{
     Blob, ClientId, ClusterId, Entry, EntryHeader, EntryKind, GroupId, GroupInit, NoMarks, NodeId,
     RequestNumber, SessionId, Timestamp, View,
+};
+use chronon_db::events::{
+    ALARMS_MAX, BATCH_MAX, Due, EventName, Events, EventsCommand, EventsQuery, EventsView, First, NewEvent,
+    TopicConfig,
 };
 use serde_json::{Value, json};
 

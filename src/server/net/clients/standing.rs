@@ -6,10 +6,10 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use chronon_db::builtin::BuiltinQuery;
 use chronon_core::codec;
 use chronon_core::codec::frame::Frame;
 use chronon_core::node::{About, Query};
+use chronon_db::builtin::BuiltinQuery;
 use chronon_wire::protocol::{CREDENTIAL, QUERIES, STATUS_QUESTION};
 use chronon_wire::tls::Identity;
 

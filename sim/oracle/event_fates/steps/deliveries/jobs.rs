@@ -1,11 +1,11 @@
 //! Passes the commands about jobs, and the deliveries after each entry, to a consumer group's model of jobs.
 
 use chronon_core::collections::sorted::SortedSet;
+use chronon_core::types::Nanos;
 use chronon_db::events::{
     DeliveryState, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId, GroupView, Moved,
 };
 use chronon_db::model::Feature;
-use chronon_core::types::Nanos;
 
 use super::super::jobs::{Lease, Seen};
 use super::super::picture::{Change, Step};

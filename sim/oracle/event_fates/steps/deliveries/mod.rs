@@ -5,12 +5,12 @@ mod jobs;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 
+use chronon_core::types::{Nanos, Op};
 use chronon_db::events::{
     DeliveryState, Disposition, EventsAnswer, EventsCommand, EventsError, GrantId, GroupChange, GroupOptions,
     GroupView, MemberId, Mode, Settled, Settlement, Start,
 };
 use chronon_db::model::{Feature, Retention};
-use chronon_core::types::{Nanos, Op};
 
 use super::acts::{Act, Effect, Said};
 use super::jobs::{Failure, GroupJobs};

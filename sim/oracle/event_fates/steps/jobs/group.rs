@@ -1,13 +1,13 @@
 //! The deliveries of one consumer group as jobs: their timeouts, retries and lost leases, and the group's limits.
 
-use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
+use chronon_core::types::{Nanos, Op};
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_db::events::{
     DeliveryState, Direction, EventsQuery, EventsView, GroupLimits, GroupOptions, JobOptions, Mode,
     PortionChange, Rate, Share,
 };
 use chronon_db::model::Feature;
-use chronon_core::types::{Nanos, Op};
 
 use super::lanes::{Grant, Lane, Lanes, check_oldest_first};
 use super::loans::Loans;

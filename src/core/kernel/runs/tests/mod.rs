@@ -8,9 +8,9 @@ use alloc::vec::Vec;
 
 use super::{Space, Tuning};
 use crate::codec;
+use crate::testing::Twins;
 use crate::types::Prng;
 use pantry::{Order, Pantry};
-use crate::testing::Twins;
 
 fn put(key: u64, value: u64, lasts_ms: u64) -> Vec<u8> {
     codec::encode(&Order::Put { key, value, lasts_ms })

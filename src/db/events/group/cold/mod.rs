@@ -15,10 +15,10 @@ pub(in crate::events) use fronts::Endings;
 pub(in crate::events) use rows::DeliveryRow;
 
 use super::{Group, GroupKey};
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::jobs::PRIORITY_LOWEST;
 use crate::events::seqs::{PackedQueue, Page, Queued};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Op, TimeReset};
 
 /// The packed counterparts of the group's maps. Those of the lanes are in `Flows`.

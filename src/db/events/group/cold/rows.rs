@@ -7,7 +7,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Lineage, QueueKind, backoff_alarm};
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
 use crate::events::api::trail::DeliveryAttempt;
 use crate::events::api::values::DeadLetter;
@@ -16,6 +15,7 @@ use crate::events::group::flows::Place;
 use crate::events::group::{Backoff, Group, GroupKey, Unsettled};
 use crate::events::seqs::Queued;
 use crate::events::status::EventStatus;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{TimeReset, Timestamp};
 
 /// One group's part of the row of a ready event.

@@ -13,11 +13,11 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::tasks::OwnLimit;
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::api::jobs::Rate;
 use crate::events::api::portions::{Holding, LOANS_PAGE, Portion};
 use crate::events::group::Group;
 use crate::events::job_state::Lane;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{u64_of, usize_of};
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]

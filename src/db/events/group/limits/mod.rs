@@ -16,12 +16,12 @@ use alloc::vec::Vec;
 use core::ops::Bound;
 
 use super::{Group, GroupKey};
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::jobs::{BURST, GroupLimits, Share};
 use crate::events::api::portions::Scope;
 use crate::events::group::Moment;
 use crate::events::job_state::Job;
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::types::{Nanos, Op, Timestamp, u64_of};
 use tasks::OwnLimit;
 

@@ -8,13 +8,13 @@
 use alloc::vec::Vec;
 
 use super::{Allowance, Pace};
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::Agenda;
 use crate::events::api::jobs::{GroupLimits, Share};
 use crate::events::api::portions::{
     Amount, Direction, Holding, Holdings, Moved, MovedPortion, Portion, PortionChange, SCOPES_MAX, Scope,
 };
 use crate::events::group::{Group, GroupKey, Moment};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 
 /// The state of the rounds in which brokers move the portions.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Encode, Decode)]

@@ -6,12 +6,12 @@
 
 use alloc::vec::Vec;
 
-use chronon_core::collections::PersistentMap;
 use crate::events::agenda::Agenda;
 use crate::events::api::jobs::{GroupLimits, Rate};
 use crate::events::group::flows::{Block, Blocker, Place};
 use crate::events::group::{Group, GroupKey};
 use crate::events::job_state::{Job, Lane, flow_hash, task_hash};
+use chronon_core::collections::PersistentMap;
 use chronon_core::types::Op;
 
 /// The limits of a group's flows and tasks, by the hashes of their names.

@@ -15,7 +15,6 @@ use alloc::vec::Vec;
 use self::notes::NOTE_LANES;
 use self::rows::{Holder, ScheduledRow};
 use super::Partition;
-use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use crate::events::agenda::{Agenda, Alarm};
 use crate::events::api::view::Payloads;
 use crate::events::backlog::Stage;
@@ -24,6 +23,7 @@ use crate::events::ids::{ColdIds, Fate};
 use crate::events::name::{NameHash, NameTag};
 use crate::events::references::ColdReferences;
 use crate::events::schedule::{Record, Slot};
+use chronon_core::codec::wire::{DecodeDerive as Decode, EncodeDerive as Encode};
 use chronon_core::kernel::runs::{ColdTable, Needs, Row, RowBatch, RowKey, TablePart, TablePartKey};
 use chronon_core::types::{Op, TimeReset, Timestamp};
 

@@ -5,8 +5,8 @@
 use core::ops::Bound;
 
 use super::{OWN_ROW, Partition};
-use chronon_core::codec;
 use crate::events::job_state::Journal;
+use chronon_core::codec;
 use chronon_core::kernel::runs::{Needs, Row, RowBatch, RowKey};
 
 impl Partition {

@@ -25,7 +25,6 @@
 use alloc::vec::Vec;
 
 use super::super::NANOS_PER_MS;
-use chronon_core::codec::{self, wire};
 use crate::events::api::values::Stored;
 use crate::events::backlog::{Ready, Stage};
 use crate::events::group::DeliveryRow;
@@ -33,6 +32,7 @@ use crate::events::ids::{Fate, Named};
 use crate::events::job_state::Job;
 use crate::events::name::{NameHash, NameTag};
 use crate::events::schedule::Record;
+use chronon_core::codec::{self, wire};
 use chronon_core::kernel::runs::{RowKey, varint};
 use chronon_core::types::{Op, TimeReset, Timestamp, u64_of, usize_of};
 

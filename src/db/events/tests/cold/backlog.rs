@@ -13,9 +13,9 @@ use crate::events::{
     Expires, GrantId, GroupOptions, Holder, KeptFrom, LogId, LogRead, MemberId, Mode, NewEvent,
     PartitionView, RecordBatch, SettleNotes, Settlement, Start, TopicConfig, snapshot,
 };
-use chronon_core::testing::Twins;
-use chronon_core::kernel::runs::{self, Tuning};
 use crate::model::{PartitionName, Retention};
+use chronon_core::kernel::runs::{self, Tuning};
+use chronon_core::testing::Twins;
 use chronon_core::types::{Blob, Nanos, Op, Prng, Timestamp};
 
 struct Users {

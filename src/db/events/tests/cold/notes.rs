@@ -13,9 +13,9 @@ use crate::events::tests::runs::TAGGED;
 use crate::events::{
     Disposition, EventsCommand, EventsQuery, EventsView, Mode, SettleNotes, Settlement, TopicConfig,
 };
+use crate::model::Retention;
 use chronon_core::kernel::runs::bytes_in_runs;
 use chronon_core::testing::Twins;
-use crate::model::Retention;
 
 const RESULT_BYTES: usize = 60_000;
 

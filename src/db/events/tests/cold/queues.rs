@@ -16,8 +16,8 @@ use crate::events::{
     EventsView, Expires, FieldTable, GrantId, GroupOptions, JobOptions, Mode, NewEvent, OptionalFields,
     Start, TASK_KEY, TopicConfig, snapshot,
 };
-use chronon_core::testing::Twins;
 use crate::model::Retention;
+use chronon_core::testing::Twins;
 use chronon_core::types::{Nanos, Prng};
 
 struct Workers {

@@ -12,8 +12,8 @@ use crate::events::{
     EventsCommand, EventsQuery, EventsView, KeptFrom, LogRead, Mode, RecordBatch, StablePage, TopicConfig,
     snapshot,
 };
-use chronon_core::testing::Twins;
 use crate::model::Retention;
+use chronon_core::testing::Twins;
 use chronon_core::types::{Nanos, Timestamp};
 
 const MINUTE_MS: u64 = 60_000;

@@ -13,8 +13,8 @@ use crate::events::{
     MemberId, Mode, ProducerSequence, Published, RecordBatch, Refusal, StagedAck, StagedPart, TopicConfig,
     snapshot,
 };
-use chronon_core::kernel::Cursor;
 use crate::model::{NUMBERS_SKIPPED, PartitionName, Retention};
+use chronon_core::kernel::Cursor;
 use chronon_core::types::Nanos;
 
 fn log() -> LogId {

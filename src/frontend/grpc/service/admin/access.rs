@@ -1,9 +1,9 @@
 //! `AccessService`: enables access control, and manages identities, tokens and the JWT issuer.
 
+use chronon_core::types::{Hash, Timestamp};
 use chronon_db::catalog::access::{
     Action, Allotment, Identity, JwtIssuer, Pattern, Quota, Right, Token, TokenId,
 };
-use chronon_core::types::{Hash, Timestamp};
 use tonic::{Request, Response, Status};
 
 use crate::grpc::pages::Pager;

@@ -1,7 +1,7 @@
 //! ChronosDB's `PartitionService`: partition, scheduler and WAL status, retention and splits.
 
-use chronon_db::catalog::PARTITIONS_MAX;
 use chronon_core::types::Nanos;
+use chronon_db::catalog::PARTITIONS_MAX;
 use tonic::{Request, Response, Status};
 
 use crate::grpc::pages::Pager;

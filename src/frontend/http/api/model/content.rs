@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use chronon_db::events::{Due, EventData, EventName};
 use chronon_core::types::Blob;
+use chronon_db::events::{Due, EventData, EventName};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::{RawValue, to_raw_value};

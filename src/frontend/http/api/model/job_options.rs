@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::times::{Span, nanos, span_text};
 use crate::http::api::problem::Problem;
 use chronon_broker::api::{GroupLimits, JobOptions, NamedLimit, Rate};
-use chronon_db::events;
 use chronon_core::types::Nanos;
+use chronon_db::events;
 
 /// The fields of a request that give an event's options.
 #[derive(Clone)]

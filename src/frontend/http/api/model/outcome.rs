@@ -3,8 +3,8 @@
 //! A result has no meta, so its bytes alone decide its form: they are JSON if they parse as JSON. A string whose text
 //! would parse, such as `"12"`, is therefore stored with its quotes.
 
-use chronon_db::events::{EventStatus, RESULT_BYTES_MAX};
 use chronon_core::types::Blob;
+use chronon_db::events::{EventStatus, RESULT_BYTES_MAX};
 use serde::Serialize;
 use serde_json::value::RawValue;
 

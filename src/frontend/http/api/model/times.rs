@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use chronon_db::events::{Due, Expires};
 use chronon_core::types::{Nanos, Timestamp};
+use chronon_db::events::{Due, Expires};
 use chronon_text::{TimeZone, format_span, format_time_ms};
 use serde::de::{Deserializer, Error, Visitor};
 use serde::{Deserialize, Serialize, Serializer};

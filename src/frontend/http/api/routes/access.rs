@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use chronon_db::catalog::access::{self, Allotment, JwtIssuer, Pattern, TokenId};
 use chronon_core::types::Hash;
+use chronon_db::catalog::access::{self, Allotment, JwtIssuer, Pattern, TokenId};
 use serde::{Deserialize, Serialize};
 
 use crate::http::api::context::Context;

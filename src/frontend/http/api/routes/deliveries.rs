@@ -1,7 +1,7 @@
 //! Hands events to consumers, by a long poll or a stream.
 
-use chronon_db::events::{CLAIM_MAX, CREDITS_MAX};
 use chronon_core::types::Timestamp;
+use chronon_db::events::{CLAIM_MAX, CREDITS_MAX};
 use serde::{Deserialize, Serialize};
 
 use crate::http::api::context::Context;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use chronon_db::placement::Change;
 use chronon_core::types::{Nanos, NodeId};
+use chronon_db::placement::Change;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{check_address, node_id};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use chronon_db::events::{Disposition, Settled, Settlement, WHY_BYTES_MAX};
 use chronon_core::types::{Blob, Nanos};
+use chronon_db::events::{Disposition, Settled, Settlement, WHY_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 
 use crate::http::api::context::Context;

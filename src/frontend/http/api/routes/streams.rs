@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::UNIX_EPOCH;
 
-use chronon_db::events::{KeptFrom, Start};
 use chronon_core::types::Timestamp;
+use chronon_db::events::{KeptFrom, Start};
 use serde::Deserialize;
 
 use super::events::IdQuery;

@@ -2,9 +2,9 @@
 
 use std::time::SystemTime;
 
+use chronon_core::types::Protocol;
 use chronon_db::events::{PartitionView, TopicConfig};
 use chronon_db::model::Retention;
-use chronon_core::types::Protocol;
 use serde::{Deserialize, Serialize};
 
 use crate::http::api::context::Context;
