@@ -54,7 +54,9 @@ pub(crate) fn purge_when_idle() -> io::Result<()> {
 
 /// Returns the processor time that all threads have used.
 fn processor_time() -> Duration {
-    let (mut user_ms, mut system_ms, unwanted) = (0, 0, ptr::null_mut());
+    let mut user_ms = 0;
+    let mut system_ms = 0;
+    let unwanted = ptr::null_mut();
     // SAFETY: each pointer is valid for a write or null, which the function skips.
     unsafe {
         mi_process_info(

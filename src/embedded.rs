@@ -104,8 +104,10 @@ impl Embedded {
         let identity = lone_node_with(&data_dir, &GROUPS, protocol)?;
         let directory = DataDirectory::open_to_serve(&data_dir)?;
         let listener = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-        let (listeners, grpc) = (Listeners { requests: listener()?, peers: listener()? }, listener()?);
-        let (requests, served_at) = (listeners.requests.local_addr()?, grpc.local_addr()?);
+        let listeners = Listeners { requests: listener()?, peers: listener()? };
+        let grpc = listener()?;
+        let requests = listeners.requests.local_addr()?;
+        let served_at = grpc.local_addr()?;
         let nodes = AddressBook::new(BTreeMap::from([(identity.node, requests)]));
         let map = ClusterMap { local: identity.node, nodes, groups: identity.groups };
         let webhooks = Receivers::new(Allowed::parse(THIS_MACHINE).unwrap_or_default());
@@ -177,7 +179,8 @@ mod tests {
         let data_dir = folder.path().join("node");
         let node = Embedded::open_with(&data_dir, protocol).await.unwrap();
         assert!(matches!(Embedded::open(&data_dir).await, Err(EmbeddedError::Founding(_))), "it is in use");
-        let (start, delay) = (Instant::now(), Duration::from_secs(2));
+        let start = Instant::now();
+        let delay = Duration::from_secs(2);
         node.events().publish(NewEvent::new("t", "later").due(Due::In(delay))).await.unwrap();
         drop(node);
 

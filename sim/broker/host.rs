@@ -95,7 +95,8 @@ impl Host {
         effects.iter().for_each(|effect| self.see_effect(at, effect, findings));
         self.reports.see_effects(&effects, findings);
         if self.publishes.len() > 1 {
-            let (bytes, max) = (self.publishes.values().sum::<usize>(), self.publish_bytes_max);
+            let bytes = self.publishes.values().sum::<usize>();
+            let max = self.publish_bytes_max;
             findings.check("BuffersBounded", bytes <= max, || {
                 format!("expected at most {max} bytes of unanswered publishes, but there are {bytes}")
             });
@@ -156,7 +157,8 @@ impl Host {
             });
         }
         if let Effect::Item { call, item: Item::Deliveries(_), .. } = effect {
-            let (unwritten, window) = (self.unwritten.get(call).copied().unwrap_or_default(), self.window);
+            let unwritten = self.unwritten.get(call).copied().unwrap_or_default();
+            let window = self.window;
             findings.check("BuffersBounded", unwritten < window, || {
                 format!("expected no delivery to a stream whose {window} bytes are full, but {unwritten} are unwritten")
             });
@@ -188,7 +190,8 @@ impl Host {
             return;
         }
         *self.unwritten.entry(call).or_default() += bytes;
-        let (total, max) = (self.unwritten.values().sum::<usize>(), self.responses_max);
+        let total = self.unwritten.values().sum::<usize>();
+        let max = self.responses_max;
         findings.check("BuffersBounded", total <= max || total == bytes && !has_several, || {
             format!("expected at most {max} unwritten bytes of responses, but there are {total}")
         });

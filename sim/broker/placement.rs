@@ -136,7 +136,8 @@ impl PlacementHistory {
 
     /// Checks a replica's new status.
     pub(crate) fn shown(&mut self, node: NodeId, status: &GroupStatus, findings: &mut Findings) {
-        let (replicas, epoch) = (self.replicas.entry((node, status.group)).or_default(), status.view.epoch());
+        let replicas = self.replicas.entry((node, status.group)).or_default();
+        let epoch = status.view.epoch();
         replicas.entered = replicas.entered.max(epoch);
         if matches!(status.role, Role::Learner | Role::Outside) {
             return;
@@ -257,7 +258,8 @@ impl PlacementHistory {
         let replicas = self.map.settings.unwrap_or_default().replicas as usize;
         let with_room: Vec<_> =
             loads.iter().filter(|(_, load)| **load < NODE_REPLICAS_MAX).map(|(node, _)| *node).collect();
-        let (count, wanted) = (self.groups.len(), loads.len() * setup.replicas_per_node as usize / replicas);
+        let count = self.groups.len();
+        let wanted = loads.len() * setup.replicas_per_node as usize / replicas;
         findings.check("PlacementSettles", count >= wanted || with_room.len() < loads.len(), || {
             format!("expected at least {wanted} groups, but there are {count}")
         });

@@ -26,7 +26,8 @@ fn write_all(root: Command, dir: &Path) -> io::Result<Vec<PathBuf>> {
     fs::create_dir_all(dir)?;
     let mut root = root.disable_help_subcommand(true);
     root.build();
-    let (mut files, mut pending) = (Vec::new(), vec![&root]);
+    let mut files = Vec::new();
+    let mut pending = vec![&root];
     while let Some(command) = pending.pop() {
         files.push(Man::new(command.clone()).generate_to(dir)?);
         pending.extend(command.get_subcommands().filter(|child| !child.is_hide_set()));

@@ -61,7 +61,8 @@ mod tests {
         let setups = (0..60).map(|seed| Setup::of_seed(seed, &["bank"]));
         let drawn: SortedSet<_> =
             setups.map(|setup| (setup.common_consensus(), setup.snapshot_threshold.is_some())).collect();
-        let (vsr, raft) = (Some(Protocol::Vsr), Some(Protocol::Raft));
+        let vsr = Some(Protocol::Vsr);
+        let raft = Some(Protocol::Raft);
         assert_eq!(drawn, [(vsr, false), (raft, false), (raft, true), (None, false), (None, true)].into());
     }
 

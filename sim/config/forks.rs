@@ -22,7 +22,8 @@ pub enum Ahead {
 impl Setup {
     /// Returns the timed faults that `branch` of the seed draws for this cluster.
     pub(crate) fn plan_of_branch(&self, branch: u64) -> Vec<Fault> {
-        let (nodes, clients) = (self.nodes.len() as u32, self.client_ids().len() as u32);
+        let nodes = self.nodes.len() as u32;
+        let clients = self.client_ids().len() as u32;
         let shape = PlanShape { nodes, clients, until_ns: self.faults_ns };
         let mut plan = draw_plan(&Randomness::new(self.seed, branch), shape);
         if self.groups.iter().any(|init| self.changes_members_of(init.group)) {

@@ -107,7 +107,8 @@ fn enlarge(world: &mut Setup, broker: &mut BrokerSetup, placement: &mut Placemen
     (placement.replicas_per_node, placement.zones, placement.dedicated) = (16, 3, false);
     placement.steps =
         world.nodes[3..].iter().map(|node| (WorldTime::ZERO, PlacementStep::Add(*node))).collect();
-    let (groups, publish_every_ns) = (broker.groups.clone(), broker.publish_every_ns / 10);
+    let groups = broker.groups.clone();
+    let publish_every_ns = broker.publish_every_ns / 10;
     *broker = BrokerSetup { groups, partitions: 1000, publish_every_ns, fast: 1, ..BrokerSetup::default() };
 }
 

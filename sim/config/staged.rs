@@ -46,7 +46,8 @@ type DrawOne = fn(&mut Draw, &Setup, u64) -> FaultKind;
 /// Most power losses come before recovery has synced its own writes.
 fn kill(draw: &mut Draw, world: &Setup, _left_ns: u64) -> FaultKind {
     let most = *draw.pick(&[4, 4, 4, 30]);
-    let (node, nth) = (*draw.pick(&world.nodes), draw.between(1, most));
+    let node = *draw.pick(&world.nodes);
+    let nth = draw.between(1, most);
     FaultKind::Kill { node, down_ns: draw.tailed(100 * MILLISECOND), nth }
 }
 
@@ -63,7 +64,8 @@ fn aimed(draw: &mut Draw, _world: &Setup, _left_ns: u64) -> FaultKind {
 
 /// Some strikes are short, and some outlast a view change.
 pub(super) fn aimed_at(moment: Moment, draw: &mut Draw) -> FaultKind {
-    let (target, strike) = (draw.pick(Target::WORDS).0, draw.pick(Strike::WORDS).0);
+    let target = draw.pick(Target::WORDS).0;
+    let strike = draw.pick(Strike::WORDS).0;
     let most = *draw.pick(&[300 * MILLISECOND, 4 * SECOND, 4 * SECOND]);
     FaultKind::Aimed { moment, target, strike, for_ns: draw.between(most / 4, most) }
 }

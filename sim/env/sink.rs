@@ -125,8 +125,11 @@ impl Sinks {
     pub(crate) fn fate(&self, attempt: &Attempt) -> Fate {
         let mut draw = self.draw(attempt);
         let SinkModel { delay_ns, fail_ppm, silent_ppm, lie_ppm, .. } = self.model;
-        let (arrives_ns, returns_ns) = (draw.tailed(delay_ns), draw.tailed(delay_ns));
-        let (fails, silent, lies) = (draw.chance(fail_ppm), draw.chance(silent_ppm), draw.chance(lie_ppm));
+        let arrives_ns = draw.tailed(delay_ns);
+        let returns_ns = draw.tailed(delay_ns);
+        let fails = draw.chance(fail_ppm);
+        let silent = draw.chance(silent_ppm);
+        let lies = draw.chance(lie_ppm);
         let is_long = draw.sometimes(self.long_reply_ppm);
         Fate { arrives_ns, returns_ns: (!silent).then_some(returns_ns), fails, lies, is_long }
     }

@@ -123,7 +123,8 @@ impl<T: Clone> Echoes<T> {
     ) -> Option<T> {
         let link = self.links.get_mut(&(from, to))?;
         let mut draw = link.key.draw(&[sending]);
-        let (own, replaces) = (draw.below(SLOTS as u64) as usize, draw.chance(REPLACES_PPM));
+        let own = draw.below(SLOTS as u64) as usize;
+        let replaces = draw.chance(REPLACES_PPM);
         let older = (link.active > 0).then(|| (draw.pick(MessageKind::AIMED_AT).0, draw.below(SLOTS as u64)));
         let older = older.and_then(|(other, echoed)| {
             link.kept.get(&other).and_then(|slots| slots[echoed as usize].clone())
@@ -201,11 +202,13 @@ mod tests {
 
     #[test]
     fn removing_one_message_changes_few_replays() {
-        let (mut all, mut fewer) = (echoes(), echoes());
+        let mut all = echoes();
+        let mut fewer = echoes();
         [&mut all, &mut fewer].into_iter().for_each(|echoes| echoes.begin(A, B));
         carry(&mut all, MessageKind::Prepare, 0);
         let echo = |m| (carry(&mut all, MessageKind::Prepare, m), carry(&mut fewer, MessageKind::Prepare, m));
-        let (mut told, mut differ) = (0, 0);
+        let mut told = 0;
+        let mut differ = 0;
         for (one, other) in (1..2000).map(echo) {
             told += u32::from(one.is_some());
             differ += u32::from(one != other);

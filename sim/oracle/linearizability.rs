@@ -407,7 +407,8 @@ impl<O: Clone + std::fmt::Debug> Object<O> {
     /// Replays the log and compares each query with the state at its op. Stops if the log does not
     /// explain its own replies, which the linearizability check handles.
     fn as_of<M: Model<Op = O>>(&self, name: &str, model: &M, order: &[u64]) -> Result<u64, String> {
-        let (mut state, mut compared) = (model.initial(), 0);
+        let mut state = model.initial();
+        let mut compared = 0;
         for number in order {
             let timed = self.place(*number).map(|place| &self.timed[place]);
             let Some(op) = timed.map(|timed| &timed.op).or_else(|| self.stale.get(number)) else { continue };

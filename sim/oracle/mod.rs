@@ -604,7 +604,8 @@ pub(crate) struct OracleSet {
 impl Clone for OracleSet {
     fn clone(&self) -> Self {
         let oracles = self.oracles.iter().map(|oracle| oracle.fork()).collect();
-        let (wanted, lost) = (self.wanted.clone(), self.lost.clone());
+        let wanted = self.wanted.clone();
+        let lost = self.lost.clone();
         Self { oracles, wanted, lost, found: self.found.clone() }
     }
 }

@@ -6,7 +6,8 @@
 /// Returns `message` with `Leased { due_ms: Some(7), key: None }` as `leased (due ms 7, key none)`.
 /// Quoted strings stay as they are.
 pub(crate) fn in_words(message: &str) -> String {
-    let (mut words, mut rest) = (String::new(), message);
+    let mut words = String::new();
+    let mut rest = message;
     let mut open = Vec::new();
     while let Some(first) = rest.chars().next() {
         let (token, after) = rest.split_at(token_bytes(rest, first));

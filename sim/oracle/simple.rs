@@ -103,7 +103,8 @@ impl AckedSurvives {
             return Some(Violation::new("AckedSurvives", what).of(group));
         }
         (was != is).then(|| {
-            let (was, is) = (summary::outcome(was), summary::outcome(is));
+            let was = summary::outcome(was);
+            let is = summary::outcome(is);
             let what = format!("expected a retry of op {op} to get the first reply, {was}, but it got {is}");
             Violation::new("SameReply", what).of(group)
         })
@@ -146,8 +147,10 @@ impl Oracle for AckedSurvives {
         match seen {
             Observed::Begin { groups, .. } => {
                 for init in *groups {
-                    let (members, sessions_max) = (init.voters.clone(), u64::from(init.sessions_max));
-                    let (applied, highest) = (SmallMap::default(), Op::GENESIS);
+                    let members = init.voters.clone();
+                    let sessions_max = u64::from(init.sessions_max);
+                    let applied = SmallMap::default();
+                    let highest = Op::GENESIS;
                     let acked = Acked { sessions_max, sessions: 0, members, applied, highest };
                     self.groups.insert(init.group, acked);
                 }
@@ -305,10 +308,12 @@ impl Bounded {
         self.compared += 1;
         let max = self.limits.batch_bytes_max as usize;
         if let Some(entry) = entries.iter().find(|entry| entry.payload().len() > max) {
-            let (op, bytes) = (entry.op(), entry.payload().len());
+            let op = entry.op();
+            let bytes = entry.payload().len();
             return Some(format!("expected log entries of at most {max} bytes, but op {op} has {bytes}"));
         }
-        let (count, max) = (entries.len(), self.limits.repair_entries_max as usize);
+        let count = entries.len();
+        let max = self.limits.repair_entries_max as usize;
         if count > max {
             return Some(format!("expected at most {max} entries per message, but one has {count}"));
         }

@@ -252,14 +252,16 @@ impl Part {
                     About::State => 0,
                     About::Dead => 1,
                 };
-                let (group, body) = (u64::from(query.group.get()), bytes_word(query.body.as_slice()));
+                let group = u64::from(query.group.get());
+                let body = bytes_word(query.body.as_slice());
                 self.words([17 | about << TAG_BITS, route.0, group, body]);
             }
             NodeInput::SideEffectDone { group, done } => {
                 let AttemptDone { place, number, token, result } = done;
                 let (kind, told) = word_of(result);
                 let which = u64::from(place.index) << 32 | u64::from(*number);
-                let (group, told) = (u64::from(group.get()), bytes_word(told));
+                let group = u64::from(group.get());
+                let told = bytes_word(told);
                 self.words([19 | kind << TAG_BITS, group, place.op.get(), which, token.0, told]);
             }
             NodeInput::Order { route, order: AdminRequest { group, deed } } => {
@@ -550,7 +552,8 @@ mod tests {
 
     #[test]
     fn lines_are_kept_only_when_asked_for_and_do_not_touch_the_hash() {
-        let (mut silent, mut telling) = (Trace::new(&NODES, &[1], false), Trace::new(&NODES, &[1], true));
+        let mut silent = Trace::new(&NODES, &[1], false);
+        let mut telling = Trace::new(&NODES, &[1], true);
         for trace in [&mut silent, &mut telling] {
             trace.input(WorldTime::from_nanos(5), 1, &NodeInput::Timeout);
             trace.effects(1, &[BARRIER]);

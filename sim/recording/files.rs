@@ -37,7 +37,8 @@ impl Recording {
     /// # Errors
     /// A message that names the path that is unreadable, empty, foreign or given twice.
     pub(crate) fn find(paths: &[PathBuf]) -> Result<Self, String> {
-        let (mut files, mut empty) = (Vec::new(), Vec::new());
+        let mut files = Vec::new();
+        let mut empty = Vec::new();
         for given in paths {
             for path in list(given).map_err(|error| format!("--recording {}: {error}", given.display()))? {
                 match origin_of(&path).map_err(|error| format!("{}: {error}", path.display()))? {

@@ -30,7 +30,8 @@ pub(crate) fn page<A: ChrApplication>(
         let files = recording.files.iter().filter(move |file| file.origin.machine == machine);
         files.map(|file| file.origin.node).collect::<SortedSet<NodeId>>()
     };
-    let (recorded, brokers) = (of(Machine::Node), of(Machine::Broker));
+    let recorded = of(Machine::Node);
+    let brokers = of(Machine::Broker);
     let peers = report.files.iter().flat_map(|file| &file.peers);
     let nodes: SortedSet<NodeId> = recorded.iter().chain(&brokers).chain(peers).copied().collect();
     let node_lanes = nodes.iter().map(|node| (Machine::Node, *node));
@@ -123,7 +124,9 @@ impl CommandId {
 
 impl Painter<'_> {
     fn draw(&mut self, event: &Event<'_>) {
-        let (at, origin, file) = (event.at, &event.file.origin, &self.report.files[event.index]);
+        let at = event.at;
+        let origin = &event.file.origin;
+        let file = &self.report.files[event.index];
         // A file that is still being written may have grown since the first replay.
         if event.number > file.steps {
             return;
@@ -148,7 +151,8 @@ impl Painter<'_> {
     }
 
     fn draw_node(&mut self, event: &Event<'_>, input: &NodeInput, effects: &[NodeEffect]) {
-        let (at, node) = (event.at, event.file.origin.node);
+        let at = event.at;
+        let node = event.file.origin.node;
         let elected = self.sketch.node_step(at, node, input, effects, (event.status)().as_ref());
         for GroupStatus { group, view, .. } in
             elected.into_iter().filter(|status| status.role == Role::Primary)
@@ -222,7 +226,8 @@ impl Painter<'_> {
     }
 
     fn draw_end(&mut self, event: &Event<'_>, lane: u32, end: &End) {
-        let (at, name) = (event.at, event.file.machine_name());
+        let at = event.at;
+        let name = event.file.machine_name();
         let (text, kind) = match end {
             End::NotReached => return,
             End::Recorded(Ending::Shutdown) => (format!("{name} stops"), Some("shutdown")),

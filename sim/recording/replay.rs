@@ -54,7 +54,9 @@ pub(crate) fn replay<A: ChrApplication>(
                 }
             }
         } else if let Some(((at, index), (mut player, now, mut step))) = open.pop_first() {
-            let (mismatch, file, number) = (player.run(now, &mut step), player.file, player.report.steps);
+            let mismatch = player.run(now, &mut step);
+            let file = player.file;
+            let number = player.report.steps;
             watch(&Event { file, index, at, number, step: &step, status: &|| player.status() });
             report.end_ns = at;
             report.failure = mismatch.map(|mismatch| Failure { index, number, step, mismatch });

@@ -391,9 +391,12 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         watchers: Vec<Box<dyn Oracle>>,
         lines: bool,
     ) -> Result<World<A, W>, Box<Report>> {
-        let (seed, nodes, groups) = (config.seed, config.nodes.len() as u32, config.groups.len());
+        let seed = config.seed;
+        let nodes = config.nodes.len() as u32;
+        let groups = config.groups.len();
         let oracles = (self.oracles)().into_iter().chain(watchers).collect();
-        let (application, workload) = (self.application.clone(), self.workload.clone());
+        let application = self.application.clone();
+        let workload = self.workload.clone();
         let mut made = None;
         let panic =
             panics::catch(|| made = Some(World::of_run(config, application, workload, oracles, lines)));
@@ -437,7 +440,9 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// otherwise.
     pub(crate) fn compare_with_another(&self, once: Report, config: Setup) -> Report {
         let began = Instant::now();
-        let (seed, nodes, groups) = (config.seed, config.nodes.len() as u32, config.groups.len());
+        let seed = config.seed;
+        let nodes = config.nodes.len() as u32;
+        let groups = config.groups.len();
         let again = self.run(config.clone(), None);
         let same = once.hash == again.hash && once.cause == again.cause;
         if same && once.counts == again.counts && once.marks == again.marks {
@@ -501,7 +506,8 @@ fn first_difference<A: ChrApplication, W: Workload<A>>(
     loop {
         let mut both = None;
         let panic = panics::catch(|| both = Some((one.step(), other.step())));
-        let (mine, theirs) = (one.take_lines().join("\n"), other.take_lines().join("\n"));
+        let mine = one.take_lines().join("\n");
+        let theirs = other.take_lines().join("\n");
         if mine != theirs {
             return Some(format!("step {}:\n  {mine}\n  {theirs}", one.steps()));
         }
@@ -535,7 +541,8 @@ impl Report {
 
     fn of_world<A: ChrApplication, W: Workload<A>>(world: &World<A, W>, wall: Duration) -> Self {
         let config = world.run_config();
-        let (tally, counts) = (world.tally(), world.counts());
+        let tally = world.tally();
+        let counts = world.counts();
         let mut cause = world.failure().cloned().map(Cause::World);
         // Beyond its fault budget a cluster may stall before its first commit. The oracles have
         // then checked that it reports the cause.

@@ -31,7 +31,8 @@ fn the_gravest_failure_gives_the_exit_status() {
 #[test]
 fn failures_of_one_line_of_an_oracle_have_one_key() {
     let report = |op: u64| Violation::new("StateSafety", format!("op {op}"));
-    let (one, other) = (report(1), report(2));
+    let one = report(1);
+    let other = report(2);
     let elsewhere = Violation::new("StateSafety", "op 1".to_owned());
     let key = |violation| Cause::World(Failure::Violation(violation)).key();
     assert_eq!(key(one.clone()), key(other));

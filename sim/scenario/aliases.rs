@@ -69,7 +69,8 @@ corruptions_min = 2
     fn both_spellings_load_alike_and_are_saved_with_the_current_one() {
         let expected = parse(CURRENT);
         for (former, current) in RENAMED {
-            let (former, current) = (format!("\n{former} = "), format!("\n{current} = "));
+            let former = format!("\n{former} = ");
+            let current = format!("\n{current} = ");
             assert!(CURRENT.contains(&current), "{current}");
             let read = parse(&CURRENT.replace(&current, &former));
             assert_eq!((&read.config, &read.expect), (&expected.config, &expected.expect), "{former}");

@@ -105,7 +105,8 @@ impl Expect {
     /// The keys become the failure's `site`, which lists of known failures match on. So
     /// `corruptions_min` is reported under its former name.
     pub(super) fn unmet(&self, config: &Setup, report: &Report) -> Vec<Unmet> {
-        let (tally, mut unmet) = (&report.tally, Vec::new());
+        let tally = &report.tally;
+        let mut unmet = Vec::new();
         // That oracle checks each delivery and post once.
         let checks = report.counts.iter().find(|(invariant, _)| *invariant == "PayloadIntact");
         let deliveries = checks.map_or(0, |(_, count)| count);

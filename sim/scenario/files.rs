@@ -186,8 +186,8 @@ mod tests {
             [("", 131, 0x95f2_eb81), ("crashes", 10, 0xe415_8f0a), ("days", 3, 0x8d5a_dfc6)]
         {
             let folder = repository().join(folder);
-            let (moved, listed) =
-                (Index::read(&folder).expect("an index").moved, files_of(&folder).expect("files"));
+            let moved = Index::read(&folder).expect("an index").moved;
+            let listed = files_of(&folder).expect("files");
             let names: String = moved.keys().map(String::as_str).collect();
             assert_eq!((moved.len(), crc32c::crc32c(names.as_bytes())), (count, checksum));
             for (former, current) in moved {

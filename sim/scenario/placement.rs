@@ -58,8 +58,8 @@ type Replicas = Number<1, { VOTERS_MAX as u32 }>;
 impl PlacementShape {
     /// Validates the table, and adds it to the run's brokers.
     pub(super) fn apply(&self, scope: &FaultScope, config: &mut Setup) -> Result<(), Located> {
-        let (usual, time) =
-            (Settings::default(), |at: Option<Ns>| WorldTime::from_nanos(at.map_or(0, |at| at.0)));
+        let usual = Settings::default();
+        let time = |at: Option<Ns>| WorldTime::from_nanos(at.map_or(0, |at| at.0));
         let mut placement = PlacementSetup {
             at: time(self.at),
             users_at: time(self.users_at),
@@ -107,7 +107,8 @@ impl StepShape {
             PlacementStep::Destroy,
             PlacementStep::Decommission,
         ];
-        let (at, mut steps) = (WorldTime::from_nanos(self.at.get_ref().0), Vec::new());
+        let at = WorldTime::from_nanos(self.at.get_ref().0);
+        let mut steps = Vec::new();
         for (kind, nodes) in kinds.iter().zip([
             &self.add,
             &self.enrol,

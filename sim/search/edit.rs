@@ -34,7 +34,8 @@ impl Setup {
     pub(crate) fn asked_by(&self, keeps: impl Fn(&Asks) -> bool) -> Option<Self> {
         let mut smaller = self.clone();
         smaller.asking.retain(keeps);
-        let (asked, asks) = (self.asking.len() as u64, smaller.asking.len() as u64);
+        let asked = self.asking.len() as u64;
+        let asks = smaller.asking.len() as u64;
         smaller.operations_min = self.operations_min * asks / asked.max(1);
         let clients = smaller.client_ids();
         smaller.keep_ends(&|end| match end {

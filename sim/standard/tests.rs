@@ -28,7 +28,8 @@ impl Values {
         // The enclosing fields, each with its indentation and its text so far.
         let mut open = vec![(0, root.to_owned(), String::new())];
         for line in format!("{value:#?}").lines().skip(1) {
-            let (text, depth) = (line.trim_start(), line.len() - line.trim_start().len());
+            let text = line.trim_start();
+            let depth = line.len() - line.trim_start().len();
             while let Some((_, path, value)) = open.pop_if(|(outer, ..)| *outer >= depth) {
                 self.0.entry(path).or_default().insert(value);
             }
@@ -178,7 +179,8 @@ fn event_commands() -> Vec<EventsCommand> {
         let mut setup = quiet_run(&nodes_up_to(1), &["events"]);
         (setup.seed, setup.events, setup.topics, setup.habits) =
             (drawn.seed, drawn.events, drawn.topics, drawn.habits);
-        let (mut workload, init) = (StandardWorkload::default(), &setup.groups[0]);
+        let mut workload = StandardWorkload::default();
+        let init = &setup.groups[0];
         workload.begin(&setup);
         let mut partition = Scripted::new(init);
         partition.activate(0, Schema(3));

@@ -77,7 +77,8 @@ impl<T> Agenda<T> {
     /// Removes the events for which `stays` returns false. Considers only those added after
     /// [`Self::put_so_far`] returned `put`.
     pub fn retain(&mut self, put: u64, stays: impl Fn(&T) -> bool) {
-        let (slots, free) = (&mut self.slots, &mut self.free);
+        let slots = &mut self.slots;
+        let free = &mut self.free;
         self.heap.retain(|Reverse(key)| {
             let slot = key_slot(*key);
             let goes =

@@ -23,7 +23,8 @@ impl Scripted {
         let payload = batch(&[Command::register(CLIENT)]);
         let time = Timestamp::from_nanos(START_NS - 1);
         let registration = Entry::next(&init.genesis(), EntryKind::Commands, View::new(1), time, payload);
-        let (executor, head) = (Executor::new(Builtin, init.clone()), init.genesis());
+        let executor = Executor::new(Builtin, init.clone());
+        let head = init.genesis();
         let mut scripted = Self { executor, registration: registration.clone(), head, number: 0 };
         scripted.apply(&registration);
         scripted

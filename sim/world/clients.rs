@@ -40,13 +40,15 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let init = &self.config.groups[self.sessions[index].group];
         let workload = &mut self.workload;
         let body = |asking, draw: &mut crate::random::Draw| workload.command(init, asking, draw);
-        let (session, operations) = (&mut self.sessions[index], &mut self.operations);
+        let session = &mut self.sessions[index];
+        let operations = &mut self.operations;
         let outgoing = session.wake(self.now, &self.config.clients, init, operations, body, &mut self.notes);
         let route = session.route();
         let client = Endpoint::Client(session.asks.client);
         self.report_notes(index);
         let Some((node, request)) = outgoing else { return };
-        let (to, group) = (self.machine_of(node), request.group);
+        let to = self.machine_of(node);
+        let group = request.group;
         let stray = self.sessions[index].stray(self.config.limits.command_bytes_max);
         for request in stray.map(|command| Request { group, command }).into_iter().chain([request]) {
             self.tally.requests += 1;
@@ -100,7 +102,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     fn report_notes(&mut self, index: usize) {
         let session = &self.sessions[index];
-        let (process, init) = (session.process(), &self.config.groups[session.group]);
+        let process = session.process();
+        let init = &self.config.groups[session.group];
         let group = init.group;
         for note in self.notes.drain(..) {
             let seen = match &note {

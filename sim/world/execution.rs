@@ -129,7 +129,8 @@ impl<A: ChrApplication> Execution<A> {
         let digests = vec![executor.digest()];
         let ordered = SortedSet::new();
         let halts = SortedSet::new();
-        let (looked_to, memberships) = (Op::GENESIS, Vec::new());
+        let looked_to = Op::GENESIS;
+        let memberships = Vec::new();
         Self {
             executor,
             with_runs,
@@ -276,8 +277,8 @@ impl<A: ChrApplication> Execution<A> {
     /// Returns the last executed op and the first op that the state still needs. Returns `None` if
     /// the application keeps its history.
     pub(super) fn needs(&self) -> Option<(Op, Op)> {
-        let (DoubleApply { application, .. }, state) =
-            (self.executor.application(), &self.executor.state().one);
+        let DoubleApply { application, .. } = self.executor.application();
+        let state = &self.executor.state().one;
         let applied = self.executor.applied();
         let oldest_piece = || self.with_runs.as_ref()?.executor.oldest_piece();
         let oldest = || application.oldest_referenced_op(state).into_iter().chain(oldest_piece()).min();
@@ -410,7 +411,9 @@ impl<A: ChrApplication> DoubleApply<A> {
         ctx: &ApplyContext<'_>,
         found: &mut Found,
     ) {
-        let (Self { application, .. }, at, mut again) = (self, restored.at, ctx.afresh());
+        let Self { application, .. } = self;
+        let at = restored.at;
+        let mut again = ctx.afresh();
         found.tries_restored = Some(at);
         let told = told(&application.apply(&mut restored.state, event, &mut again));
         let wakeups = [state, &restored.state].map(|state| application.next_wakeup(state));
@@ -490,7 +493,8 @@ fn told<E: wire::Encode>(answer: &Result<Bytes, E>) -> (bool, Bytes) {
 
 /// Describes how the bytes of `other` differ from the expected bytes, `one`.
 fn difference(one: &[Chunk], other: &[Chunk]) -> String {
-    let (one, other) = (one.concat(), other.concat());
+    let one = one.concat();
+    let other = other.concat();
     let same = one.iter().zip(&other).take_while(|(one, other)| one == other).count();
     let from = |bytes: &[u8]| {
         let rest = &bytes[same..];
@@ -538,7 +542,8 @@ impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
     type Error = A::Error;
 
     fn genesis(&self, group: &GroupInit) -> Self::State {
-        let (one, other) = (self.application.genesis(group), self.application.genesis(group));
+        let one = self.application.genesis(group);
+        let other = self.application.genesis(group);
         Both { one, other, restored: None, found: Found::default() }
     }
 
@@ -549,7 +554,8 @@ impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
         ctx: &mut ApplyContext<'_>,
     ) -> Result<Bytes, A::Error> {
         let Self { application, .. } = self;
-        let (index, mut again) = (ctx.index(), ctx.afresh());
+        let index = ctx.index();
+        let mut again = ctx.afresh();
         let compares = found.rests == 0;
         let first = application.apply(one, event, ctx);
         if compares && first.is_err() {

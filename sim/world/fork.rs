@@ -59,7 +59,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn expect_faults(&mut self) {
         let config = Arc::clone(&self.config);
         let (before, from) = config.forks.split_at(self.forked);
-        let (after, until) = (before.last().map(|fork| fork.at), from.first().map(|fork| fork.at));
+        let after = before.last().map(|fork| fork.at);
+        let until = from.first().map(|fork| fork.at);
         let is_ahead = |at| after.is_none_or(|after| at > after) && until.is_none_or(|until| at <= until);
         self.echoes.prepare(config.plan.iter().filter(|fault| is_ahead(fault.at)), self.randomness);
         self.fault_order = self.agenda.reserve(FAULT_PLACES.max(config.plan.len() as u64));

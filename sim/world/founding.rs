@@ -48,7 +48,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             }
             Arc::make_mut(&mut self.groups).push(init);
         }
-        let (limits, timeouts) = (&self.config.limits, &self.config.timeouts);
+        let limits = &self.config.limits;
+        let timeouts = &self.config.timeouts;
         self.oracles.see_protocols(&self.protocols);
         self.oracles.see(
             self.now,

@@ -116,7 +116,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let machine = &self.machines[index];
         let Some(process) = &machine.process else { return };
         let Some(membership) = process.node.membership(id) else { return };
-        let (node, membership) = (machine.node, membership.clone());
+        let node = machine.node;
+        let membership = membership.clone();
         let epoch = membership.epoch.get() as usize;
         let known = &mut self.memberships[group];
         if let Some(shown) = known.shown.get(epoch) {
@@ -184,7 +185,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Returns true if the operator sends the request to this node. A forced reconfiguration goes
     /// to the surviving voter, and all else to the primary.
     fn is_asked(&mut self, group: usize, index: usize, what: &Wanted) -> bool {
-        let (machine, id) = (&self.machines[index], self.config.groups[group].group);
+        let machine = &self.machines[index];
+        let id = self.config.groups[group].group;
         let node = machine.node;
         let status = machine.process.as_ref().and_then(|process| process.node.group_status(id));
         let Some(status) = status.filter(|_| !self.is_lost(node)) else { return false };

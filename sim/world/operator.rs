@@ -65,7 +65,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let mut deeds = Vec::new();
         for row in &page.rows {
             let mut draw = key.draw(&[row.place.op.get(), u64::from(row.place.index)]);
-            let (redrives, discards) = (draw.chance(operator.redrive_ppm), draw.chance(operator.discard_ppm));
+            let redrives = draw.chance(operator.redrive_ppm);
+            let discards = draw.chance(operator.discard_ppm);
             let deed = match (redrives, discards) {
                 (true, _) => AdminOp::Redrive(row.id),
                 (false, true) => AdminOp::Discard(row.id),

@@ -396,7 +396,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         // Clients that still get replies are not stuck: there are too few of them, the time is too
         // short, or everything is slow.
         if self.stage == Stage::GoingOn && self.now.since(self.acknowledged.1) < self.config.heal_ns / 10 {
-            let (committed, wanted) = (self.tally.committed, self.config.operations_min);
+            let committed = self.tally.committed;
+            let wanted = self.config.operations_min;
             return format!(
                 "too few operations {after}, although the cluster still makes progress: {committed} are \
                  acknowledged, and operations_min is {wanted}"
@@ -444,7 +445,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let _ = write!(cause, "{what}; ");
         }
         if self.stage == Stage::GoingOn {
-            let (committed, wanted) = (self.tally.committed, self.config.operations_min);
+            let committed = self.tally.committed;
+            let wanted = self.config.operations_min;
             let _ = write!(cause, "{committed} of {wanted} operations are acknowledged; ");
         }
         let _ = write!(cause, "stage {:?}", self.stage);
@@ -454,7 +456,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
 fn short(status: &GroupStatus) -> String {
     let GroupStatus { view, log_view, commit, head, applied, .. } = status;
-    let (view, log_view) = (in_words(*view), in_words(*log_view));
+    let view = in_words(*view);
+    let log_view = in_words(*log_view);
     format!("view {view} log view {log_view} commit {commit} head {head} applied {applied}")
 }
 

@@ -30,7 +30,8 @@ pub(super) struct InboundResult {
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn execute(&mut self, machine: usize, group: GroupId, attempt: Attempt) {
-        let (boot, fate) = (self.machines[machine].boot, self.sinks.fate(&attempt));
+        let boot = self.machines[machine].boot;
+        let fate = self.sinks.fate(&attempt);
         let at = self.now.after(fate.arrives_ns);
         self.agenda.put(at, Item::Attempt(Box::new(OutboundAttempt { machine, boot, group, attempt, fate })));
     }

@@ -113,7 +113,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 }
             }
             (Asked::End(ended), WorkAnswer::Recorded) => {
-                let (attempt, result, op) = (&ended.0, &ended.1, self.applied(node, group));
+                let attempt = &ended.0;
+                let result = &ended.1;
+                let op = self.applied(node, group);
                 self.oracles.see(self.now, &Observed::Recorded { node, group, op, attempt, result });
             }
             (Asked::Renewal, WorkAnswer::Renewed)
@@ -127,7 +129,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 | WorkAnswer::Halted(_),
             ) => {}
             (asked, answer) => {
-                let (asked, answer) = (variant_name(&asked), variant_name(&answer));
+                let asked = variant_name(&asked);
+                let answer = variant_name(&answer);
                 let what = format!(
                     "expected a matching reply to a worker's {asked} request, but the node sent \
                      {answer}"
@@ -140,7 +143,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     fn granted(&mut self, machine: usize, group: GroupId, attempt: Attempt) {
         let fate = self.sinks.fate(&attempt);
         let mut draw = self.draw_of_work(&attempt);
-        let (renews, lease) = (draw.coin(), lease_of(&mut draw));
+        let renews = draw.coin();
+        let lease = lease_of(&mut draw);
         let roams = self.is_before_healing() && draw.sometimes(self.config.habits.roam_ppm);
         let mut working = Working { machine, group, attempt, fate, lease, roams };
         if roams {

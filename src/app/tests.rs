@@ -50,8 +50,10 @@ fn a_state_of_any_size_is_restored_from_its_slices() {
     };
     for (bytes, slices) in [(0, 1), (SLICE_BYTES, 1), (SLICE_BYTES + 1, 2), (3 * SLICE_BYTES, 3)] {
         let application = Replicated(Text(bytes));
-        let (original, mut restored) = (application.genesis(&group), Replicated(Text(7)).genesis(&group));
-        let (mut cursor, mut count) = (Some(Cursor::START), 0);
+        let original = application.genesis(&group);
+        let mut restored = Replicated(Text(7)).genesis(&group);
+        let mut cursor = Some(Cursor::START);
+        let mut count = 0;
         while let Some(from) = cursor {
             let mut slice = Vec::new();
             cursor = application.snapshot(&original, from, &mut slice);

@@ -44,7 +44,8 @@ impl<T> Batches<T> {
 
     /// Takes as many of the oldest items as the limits allow, but at least one.
     pub(crate) fn take(&mut self, limits: &Limits) -> Vec<T> {
-        let (mut batch, mut total) = (Vec::with_capacity(self.0.len().min(limits.batch_items)), 0);
+        let mut batch = Vec::with_capacity(self.0.len().min(limits.batch_items));
+        let mut total = 0;
         while batch.len() < limits.batch_items
             && let Some((item, bytes)) =
                 self.0.pop_front_if(|(_, bytes)| batch.is_empty() || total + *bytes <= limits.batch_bytes)

@@ -128,7 +128,8 @@ mod tests {
 
     #[test]
     fn a_node_is_cut_off_only_after_the_grace_period_and_a_shutdown_is_final() {
-        let (mut drain, at) = (Drain::default(), Duration::from_secs);
+        let mut drain = Drain::default();
+        let at = Duration::from_secs;
         let cut_off = || Some(CutOff::FromMajority("x".into()));
         assert!(!drain.observe(at(10), false, cut_off(), at(3)));
         assert!(!drain.observe(at(12), false, None, at(3)));

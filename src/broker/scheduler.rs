@@ -114,7 +114,8 @@ pub(crate) enum Failure {
 
 impl Scheduler {
     pub(crate) fn new(entropy: [u8; 32]) -> Self {
-        let (now, wall) = (Duration::ZERO, Duration::ZERO);
+        let now = Duration::ZERO;
+        let wall = Duration::ZERO;
         let (effects, ready, timers, gathers) = Default::default();
         Self { now, wall, ahead: Duration::ZERO, effects, ready, timers, gathers, entropy, last_number: 0 }
     }

@@ -60,7 +60,10 @@ fn parse_parent(text: &str) -> Option<(&str, &str, u8)> {
         let is_lower_hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
         fields.next().filter(|field| field.len() == length && field.bytes().all(is_lower_hex))
     };
-    let (version, trace_id, parent_id, flags) = (field(2)?, field(32)?, field(16)?, field(2)?);
+    let version = field(2)?;
+    let trace_id = field(32)?;
+    let parent_id = field(16)?;
+    let flags = field(2)?;
     let is_nothing = |id: &str| id.bytes().all(|byte| byte == b'0');
     // Future versions may add fields after the flags.
     let is_well_formed = version != "ff" && (version != "00" || fields.next().is_none());
@@ -82,7 +85,8 @@ mod tests {
 
     #[test]
     fn only_a_sampled_context_is_recognized_as_sampled() {
-        let (trace, parent) = ("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
+        let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
+        let parent = "00f067aa0ba902b7";
         let with = |version: &str, rest: &str| format!("{version}-{trace}-{parent}-{rest}");
         for text in [with("00", "01"), with("00", "03"), with("01", "01"), with("cc", "01-what-comes-later")]
         {

@@ -224,7 +224,9 @@ fn show_one(
             group
         );
     };
-    let (target, body, why) = (side_effect.target(), show(side_effect.body()), show(&why));
+    let target = side_effect.target();
+    let body = show(side_effect.body());
+    let why = show(&why);
     let retry = side_effect.retry();
     let text = format!(
         "emitted by op {}, to {}: {body:?}\ngiven up by op {since} after {}; last error: {why:?}",

@@ -109,7 +109,10 @@ pub(super) fn run(args: &EntryArgs) -> anyhow::Result<Answer> {
 
 fn show(entry: &Entry) -> Answer {
     let header = entry.header();
-    let (group, op, view, time) = (header.group(), header.op(), header.view(), header.timestamp());
+    let group = header.group();
+    let op = header.op();
+    let view = header.view();
+    let time = header.timestamp();
     let hash = header.hash();
     let kind = if header.is_noop() { "no-op".to_owned() } else { header.kind().to_string() };
     let mut text = format!("op {op} of group {group}: {kind}, view {view}, time {time}, hash {hash}");
@@ -118,8 +121,9 @@ fn show(entry: &Entry) -> Answer {
         && let Ok(commands) = commands(entry.payload()).collect::<Result<Vec<_>, _>>()
     {
         for command in commands {
-            let (client, number, body) =
-                (command.client, command.number, without_secrets(command.body.as_slice()));
+            let client = command.client;
+            let number = command.number;
+            let body = without_secrets(command.body.as_slice());
             let _ = write!(text, "\n  client {client} request {number}: {}", escape_line(&body));
             shown.push(json!({ "client": client.to_string(), "number": number.get(), "body": body }));
         }

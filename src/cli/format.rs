@@ -102,7 +102,8 @@ pub(super) fn run(args: &FormatArgs) -> anyhow::Result<Answer> {
     let identity = identity(cluster, node, &voters, &kinds, args.sessions_max, args.archive);
     let protocols = args.protocols();
     sync_disk::format_with(&data_dir, &identity, &protocols)?;
-    let (path, cluster) = (data_dir.display().to_string(), format!("{:032x}", cluster.get()));
+    let path = data_dir.display().to_string();
+    let cluster = format!("{:032x}", cluster.get());
     let voters: Vec<u64> = voters.iter().map(|voter| voter.get()).collect();
     let mut text = format!("{path}: formatted for node {node} of cluster {cluster}");
     if args.voters.is_empty() {
@@ -185,7 +186,8 @@ fn cluster(text: &str) -> Result<ClusterId, String> {
 }
 
 fn archive(text: &str) -> Result<Archiving, String> {
-    let (least, most) = (ARCHIVE_CHUNK_BYTES.start(), ARCHIVE_CHUNK_BYTES.end());
+    let least = ARCHIVE_CHUNK_BYTES.start();
+    let most = ARCHIVE_CHUNK_BYTES.end();
     let allowed = || {
         format!(
             "an archive is CHUNK_BYTES:CHUNKS, of {least} to {most} bytes and at least 1 chunk, as in 4194304:256"
@@ -208,8 +210,8 @@ fn parser(groups: Groups) -> impl Fn(&str) -> Result<GroupArg, String> + Clone {
     move |text| {
         let allowed = || {
             let kinds: BTreeSet<&str> = groups.iter().map(|(_, kind)| *kind).collect();
-            let (kinds, example) =
-                (Vec::from_iter(kinds).join(", "), texts(groups).next().unwrap_or_default());
+            let kinds = Vec::from_iter(kinds).join(", ");
+            let example = texts(groups).next().unwrap_or_default();
             format!(
                 "a group is a number and one of {kinds}, as in {example}, or {example}:raft with its protocol"
             )
@@ -293,7 +295,8 @@ mod tests {
     fn every_accepted_group_prints_as_it_was_given() {
         let parse = parser(&[(0, "a"), (1, "a:b")]);
         let pieces = ["7", "a", "b", "raft", "vsr", "", "-1", "é"];
-        let (mut texts, mut accepted) = (Vec::from(pieces.map(str::to_owned)), 0);
+        let mut texts = Vec::from(pieces.map(str::to_owned));
+        let mut accepted = 0;
         for _ in 0..4 {
             texts = texts.iter().flat_map(|text| pieces.map(|piece| format!("{text}:{piece}"))).collect();
             for text in &texts {

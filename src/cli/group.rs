@@ -63,7 +63,9 @@ fn skip(args: &SkipArgs) -> anyhow::Result<Answer> {
         .nodes
         .connector()
         .order(&args.nodes.client(), AdminRequest { group: args.group, deed: AdminOp::Skip(place) })?;
-    let (group, op, event) = (args.group, args.op, args.event);
+    let group = args.group;
+    let op = args.op;
+    let event = args.event;
     Ok(Answer {
         text: format!("event {event} of op {op} of group {group} is skipped, by op {at}"),
         json: json!({ "group": group.get(), "op": op, "event": event, "skipped_by": at.get() }),
@@ -71,7 +73,8 @@ fn skip(args: &SkipArgs) -> anyhow::Result<Answer> {
 }
 
 fn activate(args: &ActivateArgs) -> anyhow::Result<Answer> {
-    let (group, schema) = (args.group, args.schema);
+    let group = args.group;
+    let schema = args.schema;
     let at = args
         .nodes
         .connector()

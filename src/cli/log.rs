@@ -69,7 +69,9 @@ fn verify(inspection: &Inspection, protocols: &Protocols, is_sound: bool) -> Ans
         let _ = write!(text, "\nsegment {}: the file is missing or has the wrong length", segment.slot);
     }
     for snapshot in inspection.snapshots.iter().filter(|snapshot| !snapshot.is_whole) {
-        let (slot, group, op) = (snapshot.slot, snapshot.group, snapshot.op);
+        let slot = snapshot.slot;
+        let group = snapshot.group;
+        let op = snapshot.op;
         let _ = write!(text, "\nsnapshot {slot} of group {group} at op {op} is corrupt");
     }
     for chunk in inspection.chunks.iter().filter(|chunk| chunk.holds.is_none()) {
@@ -83,7 +85,8 @@ fn verify(inspection: &Inspection, protocols: &Protocols, is_sound: bool) -> Ans
     match &inspection.logs {
         Ok(logs) => {
             for (group, log) in logs {
-                let (faulty, protocol) = (faulty(log), protocols.of(*group));
+                let faulty = faulty(log);
+                let protocol = protocols.of(*group);
                 let _ = write!(text, "\ngroup {group}: {}", describe_log(protocol, log, &faulty));
                 groups.push(group_json(*group, protocol, log, &faulty));
             }

@@ -163,7 +163,8 @@ pub(super) fn up_to_an_hour(least: Duration) -> impl Fn(&str) -> Result<Duration
 
 /// Converts the span of `flag` to milliseconds. A span that would become 0 or overflow is refused.
 pub(super) fn span_ms<T: Millis>(flag: &str, span: Duration) -> anyhow::Result<T> {
-    let (ms, shown) = (span.as_millis(), format_span(span));
+    let ms = span.as_millis();
+    let shown = format_span(span);
     ensure!(ms > 0 || span.is_zero(), "{flag} {shown} is too short: use 1ms or more");
     T::try_from(ms).ok().with_context(|| format!("{flag} {shown} is too long: {} at most", T::LONGEST))
 }

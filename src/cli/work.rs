@@ -91,7 +91,8 @@ fn work(
     group: GroupId,
     tally: &mut Tally,
 ) -> anyhow::Result<()> {
-    let (id, number) = (attempt.id, attempt.number);
+    let id = attempt.id;
+    let number = attempt.number;
     let reported = match execute(worker, attempt, args, group)? {
         None => Err(ClientError::Stale { what: "its command was killed".to_owned() }),
         Some((status, answer)) if status.success() => {
@@ -134,7 +135,8 @@ fn execute(
         .stdout(Stdio::piped())
         .spawn()
         .context("cannot run sh")?;
-    let (input, output) = (child.stdin.take(), child.stdout.take());
+    let input = child.stdin.take();
+    let output = child.stdout.take();
     let body = attempt.side_effect.body().clone();
     // The pipes get their own threads, so that a command that neither reads nor exits cannot block
     // the lease renewal.

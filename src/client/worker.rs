@@ -112,7 +112,8 @@ impl Worker {
     /// Tries the nodes in turn until the group's primary answers.
     fn ask(&mut self, wish: &WorkerRequest) -> Result<WorkAnswer, ClientError> {
         let start = Instant::now();
-        let (mut last, mut refusals) = (None, Refusals::default());
+        let mut last = None;
+        let mut refusals = Refusals::default();
         while start.elapsed() < self.config.request_timeout {
             let addresses = &self.config.addresses;
             let Some(address) = addresses.get(self.at % addresses.len().max(1)).copied() else { break };
@@ -159,7 +160,8 @@ impl Worker {
     }
 
     fn ask_at(&mut self, address: SocketAddr, wish: &WorkerRequest) -> Result<WorkAnswer, LinkError> {
-        let (start, patience) = (Instant::now(), self.config.attempt_timeout);
+        let start = Instant::now();
+        let patience = self.config.attempt_timeout;
         self.asked += 1;
         let number = self.asked;
         let link = match &mut self.link {

@@ -50,7 +50,8 @@ pub(crate) async fn serve(
         Ok(session) => Rc::new(session),
         Err(close) => return close,
     };
-    let ((input, mut output), (queue, queued)) = (split(socket), mpsc::channel(AHEAD_MAX));
+    let (input, mut output) = split(socket);
+    let (queue, queued) = mpsc::channel(AHEAD_MAX);
     let mut reader = Reader {
         input: BufReader::new(input),
         session: Rc::clone(&session),
@@ -144,7 +145,8 @@ impl Reader {
         loop {
             let slot = queue.reserve().await.map_err(|_| Close::Stalled)?;
             self.session.memory.has_room().await;
-            let (size, lease) = (self.read_size().await?, Rc::new(self.session.memory.lease()));
+            let size = self.read_size().await?;
+            let lease = Rc::new(self.session.memory.lease());
             let frame =
                 timeout(FRAME_TIMEOUT, self.read_frame(size, &lease)).await.map_err(|_| Close::Idle)??;
             let busy = self.activity.begin();

@@ -91,10 +91,12 @@ impl Lanes {
             }
             topics.push((topic.name, partitions));
         }
-        let (session, open) = (Rc::clone(&self.session), self.session.node.host.delay_shutdown());
+        let session = Rc::clone(&self.session);
+        let open = self.session.node.host.delay_shutdown();
         let lease = Rc::clone(lease);
         Ok(async move {
-            let (mut response, _open) = (ProduceResponse::default(), open);
+            let mut response = ProduceResponse::default();
+            let _open = open;
             for (name, partitions) in topics {
                 let mut topic = TopicProduceResponse::default().with_name(name);
                 for (index, records, pending) in partitions {

@@ -91,7 +91,8 @@ async fn accept(node: Rc<Node>, options: Options, addresses: AdvertiseKafka) -> 
     let advertising = node.host.broker().begin(Credential::None, None, addresses);
     advertising.reply().await.map_err(io::Error::other)?;
     let listening = Listening::new(options.listener, "Kafka", options.connections_max)?;
-    let (mut clients, warned) = (node.host.clients(listening, options.tls), Rc::default());
+    let mut clients = node.host.clients(listening, options.tls);
+    let warned = Rc::default();
     while let Some(client) = clients.next().await {
         match client {
             Ok(client) => drop(spawn_local(serve(Rc::clone(&node), client, Rc::clone(&warned)))),

@@ -123,7 +123,9 @@ impl LocalCluster {
             process: None,
         };
         let nodes: Vec<LocalNode> = (1..=size).map(node).collect();
-        let (program, folder, disk) = (program.to_owned(), folder.to_owned(), Backend::default());
+        let program = program.to_owned();
+        let folder = folder.to_owned();
+        let disk = Backend::default();
         Ok(Self {
             program,
             folder,

@@ -16,8 +16,10 @@ use chronon_core::types::{
 
 /// Returns the identity of a node with one single-voter group, optionally with an archive.
 pub fn identity(archive: Option<Archiving>) -> Identity {
-    let (cluster, node) = (ClusterId::new(0xb), NodeId::new(1));
-    let (kind, voters) = ("register".to_owned(), vec![node]);
+    let cluster = ClusterId::new(0xb);
+    let node = NodeId::new(1);
+    let kind = "register".to_owned();
+    let voters = vec![node];
     let groups = vec![GroupInit { cluster, group: GROUP, kind, voters, sessions_max: 1, archive }];
     Identity { cluster, node, groups }
 }
@@ -96,7 +98,8 @@ impl LoneEngine {
     /// # Errors
     /// [`LoneEngineError::Halted`].
     pub fn append(&mut self, payload: Bytes) -> Result<EntryHeader, LoneEngineError> {
-        let (view, timestamp) = (View::new(1), self.parent.timestamp().next());
+        let view = View::new(1);
+        let timestamp = self.parent.timestamp().next();
         let entry = Entry::next(&self.parent, EntryKind::Commands, view, timestamp, payload);
         self.parent = *entry.header();
         self.appended += 1;
@@ -136,7 +139,8 @@ impl LoneEngine {
     /// # Errors
     /// [`LoneEngineError::Engine`] if the disk failed.
     pub fn poll(&mut self) -> Result<Option<Opened>, LoneEngineError> {
-        let (mut done, mut opened) = (Vec::new(), None);
+        let mut done = Vec::new();
+        let mut opened = None;
         self.disk.poll(&mut done);
         for done in done {
             let now = self.now();

@@ -79,7 +79,8 @@ impl LoopDisk {
     }
 
     fn make_in(folder: &Path) -> Result<Self, LoopDiskError> {
-        let (image, top) = (folder.join("image"), folder.join("top"));
+        let image = folder.join("image");
+        let top = folder.join("top");
         fs::create_dir(&top).map_err(io("create", &top))?;
         let file = File::create_new(&image).map_err(io("create", &image))?;
         file.set_len(IMAGE_BYTES).map_err(io("resize", &image))?;

@@ -98,8 +98,8 @@ impl RaftConfig {
     }
 
     pub(crate) fn timeouts(&self) -> Timeouts {
-        let (heartbeat, election) =
-            (Nanos::from_millis(self.heartbeat_interval_ms), Nanos::from_millis(self.election_timeout_ms));
+        let heartbeat = Nanos::from_millis(self.heartbeat_interval_ms);
+        let election = Nanos::from_millis(self.election_timeout_ms);
         Timeouts {
             heartbeat,
             primary_silence: election,

@@ -110,7 +110,8 @@ fn lone_node_named(
     // A random cluster id keeps the side-effect ids of different clusters distinct.
     let mut drawn = [0; 16];
     getrandom::fill(&mut drawn).map_err(FoundingError::Entropy)?;
-    let (cluster, node) = (name(u128::from_le_bytes(drawn)), NodeId::new(1));
+    let cluster = name(u128::from_le_bytes(drawn));
+    let node = NodeId::new(1);
     let groups: Vec<_> =
         groups.iter().map(|(group, kind)| (GroupId::new(*group), (*kind).to_owned())).collect();
     let identity = identity(cluster, node, &[node], &groups, SESSIONS_MAX, None);

@@ -37,7 +37,8 @@ impl Webhooks {
         timeout: Duration,
         wake: Wake,
     ) -> io::Result<Self> {
-        let (http, ended) = (Http::new(cluster, receivers), Mutex::default());
+        let http = Http::new(cluster, receivers);
+        let ended = Mutex::default();
         let poster = Arc::new(Poster { http, timeout, ended, wake });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         // The core bounds the number of attempts in flight.
@@ -80,7 +81,8 @@ impl Poster {
     }
 
     async fn post(&self, group: GroupId, attempt: &Attempt) -> AttemptResult {
-        let (key, token) = (attempt.id.to_string(), format!("{group}:{}", attempt.token));
+        let key = attempt.id.to_string();
+        let token = format!("{group}:{}", attempt.token);
         let posted = self.http.post(Post {
             target: attempt.side_effect.target(),
             key: &key,
@@ -151,7 +153,8 @@ mod tests {
     }
 
     fn result_of(url: &str, allowed: Allowed) -> AttemptResult {
-        let (wake, receivers) = (Wake::new().unwrap(), Receivers::new(allowed));
+        let wake = Wake::new().unwrap();
+        let receivers = Receivers::new(allowed);
         let webhooks =
             Webhooks::new(ClusterId::new(0xc1), receivers, Duration::from_secs(5), wake.clone()).unwrap();
         webhooks.execute(GroupId::new(4), attempt(url));

@@ -268,7 +268,8 @@ impl StatusReport {
         };
         let from_majority = groups().find_map(|group| {
             let voters = voters(group);
-            let (here, all) = (voters.iter().filter(|voter| self.reaches(**voter)).count(), voters.len());
+            let here = voters.iter().filter(|voter| self.reaches(**voter)).count();
+            let all = voters.len();
             let what = || format!("it reaches {here} of the {all} voters of group {}", group.group);
             (2 * here <= all).then(|| CutOff::FromMajority(what()))
         });

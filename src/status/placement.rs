@@ -103,7 +103,8 @@ pub struct PlannedMove {
 impl PlacementReport {
     /// Builds the report from the catalog's map and the status of each node that answers.
     pub fn of(view: &MapView, reports: &[&StatusReport]) -> Self {
-        let (map, seen) = (&view.map, observe(view, reports));
+        let map = &view.map;
+        let seen = observe(view, reports);
         let Some(settings) = map.settings else { return Self::default() };
         let partitions = |group| view.partitions.get(&group).copied().unwrap_or_default();
         let is_alive = |node: &NodeId| seen.conditions.alive.contains(node);
@@ -155,7 +156,8 @@ impl PlacementReport {
 
 /// Turns status reports into the input of the placement controller.
 pub fn observe(view: &MapView, reports: &[&StatusReport]) -> Observation {
-    let (mut seen, mut views) = (Observation::default(), BTreeMap::new());
+    let mut seen = Observation::default();
+    let mut views = BTreeMap::new();
     seen.conditions.partitions = view.partitions.clone();
     for report in reports.iter().filter(|report| report.is_running() && report.amnesia.is_none()) {
         let node = NodeId::new(report.node);
@@ -192,8 +194,9 @@ fn members(group: &GroupReport) -> Members {
 }
 
 fn planned(group: GroupId, step: Move) -> PlannedMove {
-    let (from, to, reason) =
-        (step.from.map(NodeId::get), step.to.map(NodeId::get), step.reason.name().to_owned());
+    let from = step.from.map(NodeId::get);
+    let to = step.to.map(NodeId::get);
+    let reason = step.reason.name().to_owned();
     PlannedMove { group: group.get(), from, to, reason, stage: "planned".to_owned(), lag: None }
 }
 
@@ -253,8 +256,8 @@ fn shortfalls(map: &Map) -> impl Iterator<Item = String> {
     let zones = |nodes: &[NodeId]| {
         nodes.iter().filter_map(|node| Some(&map.nodes.get(node)?.zone)).collect::<BTreeSet<_>>().len()
     };
-    let (replicas, all) =
-        (map.settings.unwrap_or_default().replicas as usize, zones(&Vec::from_iter(map.active_nodes())));
+    let replicas = map.settings.unwrap_or_default().replicas as usize;
+    let all = zones(&Vec::from_iter(map.active_nodes()));
     let voters = || map.groups.values().map(|group| &group.members.voters);
     let short = voters().filter(|voters| voters.len() < replicas).count();
     let crowded = voters().filter(|voters| zones(voters) < voters.len().min(all)).count();

@@ -82,7 +82,8 @@ impl Span {
 
     /// The length with 24-hour days, months of 30.44 days and years of 365.25 days.
     pub fn average(self) -> Duration {
-        let (years, months) = (u64::from(self.months / 12), u64::from(self.months % 12));
+        let years = u64::from(self.months / 12);
+        let months = u64::from(self.months % 12);
         let seconds = years * 31_557_600 + months * 2_630_016 + u64::from(self.days) * 86_400;
         self.clock.saturating_add(Duration::from_secs(seconds))
     }
@@ -180,7 +181,8 @@ impl fmt::Display for Span {
 
 /// Adds up `NUMBER UNIT` terms, in any order.
 fn sum_of_terms(text: &str) -> Result<Span, Error> {
-    let (mut sum, mut rest) = (Span::default(), text.strip_prefix('+').unwrap_or(text));
+    let mut sum = Span::default();
+    let mut rest = text.strip_prefix('+').unwrap_or(text);
     loop {
         let (number, after) = rest.split_at(rest.find(char::is_alphabetic).unwrap_or(rest.len()));
         let (label, after) = after.split_at(after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len()));
@@ -208,7 +210,8 @@ fn sum_of_terms(text: &str) -> Result<Span, Error> {
 fn decimal(number: &str) -> Option<(u128, u128)> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
     let groups: Vec<&str> = whole.split_whitespace().collect();
-    let (whole, fraction) = (groups.concat(), fraction.trim());
+    let whole = groups.concat();
+    let fraction = fraction.trim();
     if !is_digits(&whole) || !is_digits(fraction) || groups[1..].iter().any(|group| group.len() != 3) {
         return None;
     }

@@ -78,7 +78,9 @@ impl Time {
     }
 
     fn offset_in(&self, zone: &TimeZone) -> Result<Offset, Error> {
-        let (text, civil, name) = (&self.text, self.civil, name(zone));
+        let text = &self.text;
+        let civil = self.civil;
+        let name = name(zone);
         match zone.to_ambiguous_timestamp(civil).offset() {
             AmbiguousOffset::Unambiguous { offset } => Ok(offset),
             AmbiguousOffset::Gap { before, after } => Err(Error(format!(

@@ -288,7 +288,8 @@ mod tests {
 
     /// Packs blobs of the given lengths and returns the lengths found in each frame.
     fn frames(lengths: &[usize]) -> Vec<Vec<usize>> {
-        let (mut packer, mut out) = (Packer::new(CLIENTS, REQUESTS), Vec::new());
+        let mut packer = Packer::new(CLIENTS, REQUESTS);
+        let mut out = Vec::new();
         for length in lengths {
             assert!(packer.push(&Blob::from(vec![7; *length]), &mut out));
         }
@@ -316,7 +317,8 @@ mod tests {
 
     #[test]
     fn an_item_that_no_frame_holds_is_left_out() {
-        let (mut packer, mut out) = (Packer::new(CLIENTS, REQUESTS), Vec::new());
+        let mut packer = Packer::new(CLIENTS, REQUESTS);
+        let mut out = Vec::new();
         assert!(!packer.push(&Blob::from(vec![0; BODY_BYTES_MAX]), &mut out));
         packer.finish(&mut out);
         assert!(out.is_empty());

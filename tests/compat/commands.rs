@@ -80,7 +80,8 @@ pub fn variables_read(programs: &Programs, lines: &Lines) -> Lines {
 
 /// Walks the commands of both programs.
 pub fn helps(programs: &Programs) -> Helps {
-    let (mut helps, mut commands) = (Helps::new(), vec!["chronon".to_owned(), "chronon-sim".to_owned()]);
+    let mut helps = Helps::new();
+    let mut commands = vec!["chronon".to_owned(), "chronon-sim".to_owned()];
     while let Some(command) = commands.pop() {
         let output = programs.command(&format!("{command} -h")).output().unwrap();
         assert!(output.status.success(), "{command}: {output:?}");

@@ -56,7 +56,8 @@ pub fn list_config(programs: &Programs, serve_help: &str) -> Lines {
 
 pub fn list_scenario(programs: &Programs) -> Lines {
     let listed = json_lines(&programs.command("chronon-sim --json list --keys").output().unwrap());
-    let (mut paths, mut outer) = (Lines::new(), String::new());
+    let mut paths = Lines::new();
+    let mut outer = String::new();
     for table in listed[0]["tables"].as_array().unwrap() {
         // An inline table, such as `crash = { }`, belongs to the section that was listed before it.
         let prefix = match text(&table["table"]) {

@@ -306,7 +306,8 @@ impl Tour<'_> {
 
 /// Scrapes until every expected line was seen. Without `expected`, scrapes for a fixed time.
 fn metrics(http: SocketAddr, expected: Option<&Lines>) -> Lines {
-    let (start, mut seen) = (Instant::now(), Lines::new());
+    let start = Instant::now();
+    let mut seen = Lines::new();
     let limit = if expected.is_some() { WAIT_MAX } else { Duration::from_secs(20) };
     loop {
         seen.extend(request(http, "GET /metrics").1.lines().flat_map(series));

@@ -178,7 +178,8 @@ fn more_operations_than_the_bound_wait_for_their_turn() {
 fn vectored_writes_are_contiguous_for_any_number_and_alignment_of_pieces() {
     on_both(|disk| {
         let piece = |index: usize| {
-            let (off_the_block, bytes) = (index % 3 * 8, (1 + index % 2) * BLOCK_BYTES);
+            let off_the_block = index % 3 * 8;
+            let bytes = (1 + index % 2) * BLOCK_BYTES;
             let mut buffer = vec![0_u8; BLOCK_BYTES + off_the_block + bytes];
             let start = buffer.as_ptr().align_offset(BLOCK_BYTES) + off_the_block;
             buffer[start..start + bytes].copy_from_slice(&(index as u32).to_le_bytes().repeat(bytes / 4));
@@ -187,7 +188,8 @@ fn vectored_writes_are_contiguous_for_any_number_and_alignment_of_pieces() {
         // One system call takes at most 1024 pieces.
         for pieces in [2, 7, 2500] {
             let data: Gather = (0..pieces).map(piece).collect();
-            let (blocks, whole) = (data.bytes() / BLOCK_BYTES, Blob(data.joined()));
+            let blocks = data.bytes() / BLOCK_BYTES;
+            let whole = Blob(data.joined());
             assert_eq!(disk.one(allocate(1, 1 + blocks as u64)), DiskOutcome::Done);
             let write = DiskOp::Write { id: DiskOpId(2), file: SEGMENT, offset: BLOCK_BYTES as u64, data };
             assert_eq!(disk.one(write), DiskOutcome::Done);
@@ -204,13 +206,15 @@ fn more_files_than_are_kept_open_hold_what_was_written_to_each() {
         disk.wait(files as usize);
         // No write starts before the last one is submitted.
         for index in 0..files {
-            let (id, data) = (DiskOpId(u64::from(index)), vec![index as u8; BLOCK_BYTES].into());
+            let id = DiskOpId(u64::from(index));
+            let data = vec![index as u8; BLOCK_BYTES].into();
             disk.submit(DiskOp::Write { id, file: file(index), offset: 0, data });
         }
         let done = disk.wait(files as usize);
         assert!(done.iter().all(|done| done.outcome == DiskOutcome::Done), "{done:?}");
         for index in 0..files {
-            let (id, bytes) = (DiskOpId(0), BLOCK_BYTES as u32);
+            let id = DiskOpId(0);
+            let bytes = BLOCK_BYTES as u32;
             let read = DiskOp::Read { id, file: file(index), offset: 0, bytes };
             assert_eq!(disk.one(read), DiskOutcome::Read(Blob::from(vec![index as u8; BLOCK_BYTES])));
         }
@@ -252,7 +256,8 @@ fn a_chunk_that_is_removed_takes_the_older_ones_of_its_group_with_it() {
             }
             chunks.retain(|(group, number)| *group != 2 || *number > last);
             for name in &all {
-                let (file, bytes) = (chunk(*name), BLOCK_BYTES as u32);
+                let file = chunk(*name);
+                let bytes = BLOCK_BYTES as u32;
                 let read = disk.one(DiskOp::Read { id: DiskOpId(3), file, offset: 0, bytes });
                 let held = DiskOutcome::Read(Blob::from(vec![7; BLOCK_BYTES]));
                 let expected = if chunks.contains(name) { held } else { DiskOutcome::Missing };

@@ -26,7 +26,8 @@ impl ImageDisk {
 
 impl VirtualDisk for ImageDisk {
     fn submit(&mut self, op: DiskOp) {
-        let (id, mut files) = (op.id(), self.files.borrow_mut());
+        let id = op.id();
+        let mut files = self.files.borrow_mut();
         let outcome = match op {
             DiskOp::Barrier { .. } => DiskOutcome::Done,
             DiskOp::Allocate { file, bytes, .. } => {
@@ -45,7 +46,8 @@ impl VirtualDisk for ImageDisk {
                 DiskOutcome::Done
             }
             DiskOp::Read { file, offset, bytes, .. } => {
-                let (held, end) = (&files[&file], offset as usize + bytes as usize);
+                let held = &files[&file];
+                let end = offset as usize + bytes as usize;
                 if end <= held.len() {
                     DiskOutcome::Read(Blob(held.slice(offset as usize..end)))
                 } else {

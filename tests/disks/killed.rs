@@ -53,7 +53,8 @@ impl Subject for Killed {
     }
 
     fn crash(&mut self) -> Vec<DiskDone> {
-        let (seed, ids) = (self.seed, self.burst.drain(..).map(|op| op.id().0).collect());
+        let seed = self.seed;
+        let ids = self.burst.drain(..).map(|op| op.id().0).collect();
         let output = self.real.restart_after(|backend, directory| {
             let task = ChildTask { backend: backend.to_string(), directory: directory.to_owned(), seed, ids };
             Command::new(std::env::current_exe().expect("a test has a file"))
@@ -75,8 +76,8 @@ impl Subject for Killed {
 pub fn run_if_child() {
     let Ok(task) = std::env::var(TASK_VARIABLE) else { return };
     let ChildTask { backend, directory, seed, ids } = serde_json::from_str(&task).expect("it is an order");
-    let (backend, wake): (Backend, _) =
-        (backend.parse().expect("it is one"), Wake::new().expect("there are files left"));
+    let backend: Backend = backend.parse().expect("it is one");
+    let wake = Wake::new().expect("there are files left");
     let directory = DataDirectory::open(&directory).expect("it is there");
     let mut disk = backend.start(directory, wake.clone()).expect("it starts");
     for step in script(seed) {

@@ -88,7 +88,10 @@ fn settle(subject: &mut dyn Subject, model: &mut Model) -> Result<(), String> {
 }
 
 fn conforms(make: impl Fn(u64) -> Box<dyn Subject>) {
-    let (mut reads, mut survived, mut lost, mut replaced) = (0, 0, 0, 0);
+    let mut reads = 0;
+    let mut survived = 0;
+    let mut lost = 0;
+    let mut replaced = 0;
     for seed in 1..=seeds() {
         match run_script(&mut *make(seed), &script(seed)) {
             Ok(model) => {
@@ -121,7 +124,8 @@ fn the_disk_on_io_uring_conforms() {
 
 fn both_backends_conform_after_a_kill() {
     for backend in granted_backends() {
-        let (mut survived, mut lost) = (0, 0);
+        let mut survived = 0;
+        let mut lost = 0;
         for seed in 1..=KILLED_SEEDS {
             let judged = run_script(&mut Killed::new(backend, seed), &script(seed));
             let model = judged.unwrap_or_else(|what| panic!("{backend}, script {seed}: {what}"));

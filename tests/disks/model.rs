@@ -138,7 +138,8 @@ impl Model {
     }
 
     fn compare(&mut self, file: FileId, offset: u64, data: &[u8]) -> Result<(), String> {
-        let (after_crash, zeroed) = (self.after_crash, self.maybe_missing.contains(&file));
+        let after_crash = self.after_crash;
+        let zeroed = self.maybe_missing.contains(&file);
         if let Some(number) = self.replaced.remove(&file)
             && uniform(data) == Some(number)
         {
@@ -147,7 +148,9 @@ impl Model {
             self.replaced_whole += 1;
             return Ok(());
         }
-        let (mut compared, mut survived, mut lost) = (0, 0, 0);
+        let mut compared = 0;
+        let mut survived = 0;
+        let mut lost = 0;
         for (index, block) in self.blocks(file, offset, data.len()).iter_mut().enumerate() {
             let found: Vec<u64> = data[index * BLOCK_BYTES..][..BLOCK_BYTES]
                 .chunks(SECTOR_BYTES)

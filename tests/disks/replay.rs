@@ -63,7 +63,8 @@ fn config() -> EngineConfig {
 }
 
 fn write(backend: Backend, config: EngineConfig, path: &Path) -> (Log, Vec<EntryHeader>) {
-    let (log, wake) = (Log::default(), Wake::new().expect("there are files left"));
+    let log = Log::default();
+    let wake = Wake::new().expect("there are files left");
     let directory = DataDirectory::open(path).expect("it was formatted");
     let disk = backend.start(directory, wake.clone()).expect("it starts");
     let disk = Box::new(Recording { disk, log: log.clone() });
@@ -278,7 +279,8 @@ struct Tried {
 
 /// Simulates a power failure at every point of the run.
 fn replay(run: &Run) -> Result<Tried, String> {
-    let (mut moment, mut tried) = (DiskState::start(&run.files), Tried::default());
+    let mut moment = DiskState::start(&run.files);
+    let mut tried = Tried::default();
     for (index, event) in run.events.iter().enumerate() {
         moment.advance(event)?;
         if matches!(event, Event::Submitted(DiskOp::Read { .. } | DiskOp::Barrier { .. })) {

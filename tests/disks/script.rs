@@ -89,7 +89,8 @@ impl Writer {
 
     fn read(&mut self, file: FileId, from: u64, blocks: u64) {
         self.claim(file, from, blocks);
-        let (offset, bytes) = (from * BLOCK_BYTES as u64, blocks as u32 * BLOCK_BYTES as u32);
+        let offset = from * BLOCK_BYTES as u64;
+        let bytes = blocks as u32 * BLOCK_BYTES as u32;
         self.submit(|id| DiskOp::Read { id, file, offset, bytes });
     }
 

@@ -95,7 +95,8 @@ impl Subject for Real {
     }
 
     fn poll(&mut self) -> Vec<DiskDone> {
-        let (disk, mut done) = (self.disk.as_mut().expect("it runs"), Vec::new());
+        let disk = self.disk.as_mut().expect("it runs");
+        let mut done = Vec::new();
         disk.kick();
         disk.poll(&mut done);
         if done.is_empty() {

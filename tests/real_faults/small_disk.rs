@@ -40,7 +40,8 @@ impl Drop for SmallDisk {
 
 /// Publishes until the node has refused for five seconds in a row. Returns the events accepted.
 async fn fill(events: &Events, topic: &str) -> usize {
-    let (mut batches, mut accepted_at) = (0, Instant::now());
+    let mut batches = 0;
+    let mut accepted_at = Instant::now();
     while accepted_at.elapsed() < Duration::from_secs(5) {
         match publish(events, topic).await {
             Ok(()) => (batches, accepted_at) = (batches + 1, Instant::now()),

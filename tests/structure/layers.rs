@@ -82,7 +82,8 @@ fn violation(mention: &Mention) -> Option<String> {
         return Some("another name for the crate would hide paths from this test".to_owned());
     }
     // The crate's root only declares and re-exports modules.
-    let (from, target) = (mention.module.first()?.as_str(), mention.target()?);
+    let from = mention.module.first()?.as_str();
+    let target = mention.target()?;
     let to = target[0].as_str();
     if from == to {
         let demos = mention.module.get(1).zip(target.get(1)).filter(|_| from == "demos");

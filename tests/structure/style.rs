@@ -22,7 +22,8 @@ fn no_source_folder_has_more_than_20_files() {
 
 #[test]
 fn under_two_percent_of_comments_open_with_a_question_word() {
-    let (mut comments, mut questions) = (0, Vec::new());
+    let mut comments = 0;
+    let mut questions = Vec::new();
     for path in all_files().iter().filter(|path| is_rust(path)) {
         for (line, text) in comment_openings(&read(path)) {
             comments += 1;
@@ -80,7 +81,8 @@ fn crowded_folders(files: &[PathBuf]) -> Vec<String> {
 /// Returns the line number and the first line of each comment that starts its line. Consecutive
 /// lines with the same marker are one comment.
 fn comment_openings(source: &str) -> Vec<(usize, &str)> {
-    let (mut openings, mut previous) = (Vec::new(), None);
+    let mut openings = Vec::new();
+    let mut previous = None;
     for (line, text) in (1..).zip(source.lines().map(str::trim)) {
         let marker = ["///", "//!", "//"].into_iter().find(|marker| text.starts_with(marker));
         if let Some(marker) = marker.filter(|_| marker != previous) {

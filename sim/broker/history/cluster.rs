@@ -71,7 +71,8 @@ impl Cluster {
         findings: &mut Findings,
     ) {
         if let (Some(rest_ns), Some((moved_at, _)), true) = (self.rest_ns, self.moved, is_whole) {
-            let (fewest, most) = (led.values().min(), led.values().max());
+            let fewest = led.values().min();
+            let most = led.values().max();
             findings.check("BalanceRests", most <= fewest.map(|fewest| fewest + 1).as_ref(), || {
                 format!(
                     "expected the nodes to lead equally many groups, give or take one, but they lead {led:?}"

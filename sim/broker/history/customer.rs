@@ -106,7 +106,8 @@ impl Customer {
         });
         for ((topic, name), schedule) in &self.schedules {
             let Some(first_ms) = schedule.first_ms else { continue };
-            let (count, last) = (schedule.occurred.len() as u32, schedule.occurred.keys().next_back());
+            let count = schedule.occurred.len() as u32;
+            let last = schedule.occurred.keys().next_back();
             let is_complete = match (schedule.options.count, schedule.options.end_ms) {
                 (Some(all), _) => count == all,
                 (_, Some(end)) => (first_ms..=end)
@@ -259,7 +260,8 @@ impl Customer {
         Delivered { partition, delivery, accepted, event, .. }: &Delivered,
         findings: &mut Findings,
     ) {
-        let (topic, id) = (&partition.topic.name, &event.name.message_id);
+        let topic = &partition.topic.name;
+        let id = &event.name.message_id;
         findings.check("PatternExact", topic.starts_with(FEEDS), || {
             format!("expected a subscription to {FEEDS}* to get only such topics, but it got {id} of {topic}")
         });
@@ -273,7 +275,8 @@ impl Customer {
             .as_millisecond();
         let schedule = self.schedules.get_mut(&(topic.clone(), name.to_owned())).expect("it was asked for");
         let ScheduleOptions { start_ms, end_ms, count, jitter_ms, catch_up, grace_ms } = schedule.options;
-        let (due_ms, accepted_ms) = (delivery.due_ms, (accepted.as_nanos() / MILLISECOND) as i64);
+        let due_ms = delivery.due_ms;
+        let accepted_ms = (accepted.as_nanos() / MILLISECOND) as i64;
         let (first_due_ms, _) = *schedule.occurred.entry(at_ms).or_insert((due_ms, accepted_ms));
         let occurred_count = schedule.occurred.len() as i64;
         let mut instants = schedule.occurred.keys();
@@ -331,7 +334,8 @@ impl Webhook {
         resets: &[Timestamp],
         findings: &mut Findings,
     ) {
-        let (id, status) = (&self.call.id, report.statuses.event);
+        let id = &self.call.id;
+        let status = report.statuses.event;
         let attempts = report.attempts.first().map_or(&[][..], Vec::as_slice);
         let is_seen = |attempt: &DeliveryAttempt| {
             let has_succeeded = attempt.outcome == AttemptOutcome::Succeeded;

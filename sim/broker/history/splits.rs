@@ -102,9 +102,10 @@ impl Splits {
     }
 
     fn check_count(&self, state: &TopicState, confirmed: &SortedMap<String, usize>, findings: &mut Findings) {
-        let (name, children) = (&state.topic.name, state.topic.layout.splits.len());
-        let (least, most) =
-            (confirmed.get(name).copied().unwrap_or(0), self.topics.get(name).map_or(0, |of| of.asked));
+        let name = &state.topic.name;
+        let children = state.topic.layout.splits.len();
+        let least = confirmed.get(name).copied().unwrap_or(0);
+        let most = self.topics.get(name).map_or(0, |of| of.asked);
         findings.check("RouteStable", (least..=most).contains(&children), || {
             format!(
                 "expected splits to add {least} to {most} partitions to {name}, but they added {children}"

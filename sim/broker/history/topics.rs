@@ -142,7 +142,8 @@ fn check_dead(topic: &TopicState, deliveries: &Deliveries, findings: &mut Findin
 }
 
 fn check_configuration(state: &TopicState, findings: &mut Findings) {
-    let (name, wanted) = (&state.topic.name, &state.topic.topic.config);
+    let name = &state.topic.name;
+    let wanted = &state.topic.topic.config;
     for view in state.partitions.iter().filter_map(|partition| partition.view.as_ref()) {
         findings.check("PartitionsConverge", view.config == *wanted, || {
             format!(
@@ -153,7 +154,8 @@ fn check_configuration(state: &TopicState, findings: &mut Findings) {
         // The group of a forward has no limit, because the broker counts its attempts.
         for endpoint in state.topic.topic.endpoints.iter().filter(|endpoint| endpoint.topic().is_none()) {
             for group in view.groups.iter().filter(|group| group.name == endpoint.group()) {
-                let (wanted, got) = (endpoint.attempts_max, group.options.attempts_max);
+                let wanted = endpoint.attempts_max;
+                let got = group.options.attempts_max;
                 findings.check("PartitionsConverge", wanted == got, || {
                     format!(
                         "expected group {} of {name} to allow {wanted} attempts, but it allows {got}",

@@ -55,7 +55,8 @@ impl Consumer {
             (ORDERS, SHARED, Habit::Vanishing, setup.vanishing),
         ];
         let of_kind = |(topic, group, habit, count): (_, _, _, u32)| {
-            let (calls_at, busy_until) = (Some(WorldTime::ZERO), WorldTime::ZERO);
+            let calls_at = Some(WorldTime::ZERO);
+            let busy_until = WorldTime::ZERO;
             let inbox = VecDeque::new();
             vec![
                 Self {
@@ -95,7 +96,8 @@ impl Consumer {
 
     /// Takes an item of its stream.
     pub(super) fn receive(&mut self, deliveries: Vec<Delivered>, turn: &mut Turn<'_>) {
-        let (count, most) = (deliveries.len() as u64, self.remaining.min(self.credits.into()));
+        let count = deliveries.len() as u64;
+        let most = self.remaining.min(self.credits.into());
         turn.history.findings.check("WindowHolds", count <= most, || {
             format!("expected at most {most} further deliveries for a subscription, but got {count}")
         });
@@ -124,10 +126,13 @@ impl Consumer {
     }
 
     fn call(&mut self, caller: Caller, turn: &mut Turn<'_>) {
-        let (topic, group, options) = (self.topic.to_owned(), self.group.to_owned(), GroupRequest::default());
+        let topic = self.topic.to_owned();
+        let group = self.group.to_owned();
+        let options = GroupRequest::default();
         let name = format!("{caller:?}");
         if self.habit == Habit::Worker || self.habit == Habit::Mixed && turn.draw.below(4) > 0 {
-            let (count, wait) = (*turn.draw.pick(&[1, 4, 16]), Duration::from_millis(turn.draw.below(3000)));
+            let count = *turn.draw.pick(&[1, 4, 16]);
+            let wait = Duration::from_millis(turn.draw.below(3000));
             let claim = Claim { topic, group, options, worker: name, count, wait };
             if !turn.is_healed && turn.draw.below(8) == 0 {
                 let patience_ns = turn.draw.below(200 * MILLISECOND);

@@ -68,7 +68,8 @@ impl Customer {
             let request = webhook(self.webhooks, turn);
             turn.call(Caller::Customer, request);
         }
-        let (topic, page) = (|| LIVE_TOPIC.to_owned(), String::new());
+        let topic = || LIVE_TOPIC.to_owned();
+        let page = String::new();
         let mut unfinished = turn.history.customer.unfinished();
         turn.draw.shuffle(&mut unfinished);
         for message_id in unfinished.into_iter().take(4) {
@@ -126,7 +127,9 @@ pub(super) fn receive(deliveries: &[Delivered], turn: &mut Turn<'_>) {
     for delivered in deliveries {
         turn.history.customer.delivered(delivered, &mut turn.history.findings);
         let Delivered { membership, delivery, .. } = delivered;
-        let (seq, attempt, granted) = (delivery.grant.seq, delivery.attempt, delivery.grant.op);
+        let seq = delivery.grant.seq;
+        let attempt = delivery.attempt;
+        let granted = delivery.grant.op;
         let settlements = vec![Settlement { seq, attempt, granted, disposition: Disposition::Ack }];
         turn.call(
             Caller::Customer,
@@ -186,7 +189,10 @@ fn schedules(topic: &str) -> Vec<Request> {
     ];
 
     let declare = |(name, every_ms, options): (&str, u64, ScheduleOptions)| {
-        let (topic, name, cron, zone) = (topic.to_owned(), name.to_owned(), String::new(), String::new());
+        let topic = topic.to_owned();
+        let name = name.to_owned();
+        let cron = String::new();
+        let zone = String::new();
         SetSchedule { topic, event: event(name.clone(), 0, ""), name, cron, zone, every_ms, options }.into()
     };
     all.into_iter().map(declare).collect()

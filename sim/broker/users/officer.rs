@@ -59,7 +59,8 @@ impl Officer {
     }
 
     fn hand_out(&mut self, draw: &mut Draw) -> Request {
-        let (name, hash) = (names::tenant(self.tokens), names::tenant_token(self.tokens));
+        let name = names::tenant(self.tokens);
+        let hash = names::tenant_token(self.tokens);
         let lifetime = expires(self.tokens).then(|| Nanos::from_millis(draw.between(500, 3000)));
         self.tokens += 1;
         let rights = (0..draw.between(1, 3)).map(|_| right(draw)).collect();

@@ -55,7 +55,9 @@ impl Tenants {
                 PublishBatch { events: events.into_iter().collect() }.into()
             }
             2..=4 => {
-                let (subscription_id, credits, deliveries_max) = (String::new(), 100, u64::MAX);
+                let subscription_id = String::new();
+                let credits = 100;
+                let deliveries_max = u64::MAX;
                 Subscribe {
                     topic,
                     group,
@@ -89,7 +91,9 @@ impl Tenants {
     /// Acknowledges deliveries, each with any credential.
     pub(super) fn receive(&self, deliveries: &[Delivered], tokens: u64, turn: &mut Turn<'_>) {
         for Delivered { membership, delivery, .. } in deliveries {
-            let (seq, attempt, granted) = (delivery.grant.seq, delivery.attempt, delivery.grant.op);
+            let seq = delivery.grant.seq;
+            let attempt = delivery.attempt;
+            let granted = delivery.grant.op;
             let settlements = vec![Settlement { seq, attempt, granted, disposition: Disposition::Ack }];
             call(
                 credential(tokens, turn),

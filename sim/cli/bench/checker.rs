@@ -99,7 +99,10 @@ fn rows() -> Vec<Recipe> {
 }
 
 fn measure(recipe: &Recipe, histories: u64) -> Result<serde_json::Value, String> {
-    let (mut slowest, mut held, mut violated, mut given_up) = (0.0_f64, 0, 0, 0);
+    let mut slowest = 0.0_f64;
+    let mut held = 0;
+    let mut violated = 0;
+    let mut given_up = 0;
     for seed in 1..=histories {
         let history = history(recipe, seed).map_err(|error| error.to_string())?;
         let began = Instant::now();
@@ -133,7 +136,9 @@ fn line(recipe: &Recipe, figures: &serde_json::Value) -> String {
     let values = values.map_or("unique".to_owned(), |values| values.to_string());
     let answers = if *wrong { "one wrong" } else { "right" };
     let seconds = figures["seconds_at_most"].as_f64().unwrap_or_default();
-    let (held, violated, given_up) = (&figures["linearizable"], &figures["violated"], &figures["given_up"]);
+    let held = &figures["linearizable"];
+    let violated = &figures["violated"];
+    let given_up = &figures["given_up"];
     format!(
         "{model:<12} {operations:>10} {clients:>7} {keys:>4}  {values:>6}  {answers:<9}{seconds:>14.2}  {:>4}  \
          {held:>12}  {violated:>8}  {given_up:>8}",

@@ -57,7 +57,8 @@ fn run_simulator(seconds: u64, json: bool) -> Result<u8, String> {
     let forks = forks_a_second(&bench_config(seconds.max(2 * FORK_AT_SECONDS)))?;
     let Report { steps, simulated, tally, wall, .. } = &report;
     let wall = wall.as_secs_f64().max(1e-9);
-    let (steps_rate, time_rate) = (*steps as f64 / wall, simulated.as_secs_f64() / wall);
+    let steps_rate = *steps as f64 / wall;
+    let time_rate = simulated.as_secs_f64() / wall;
     let requests = tally.committed as f64 / simulated.as_secs_f64();
     let memory = peak_memory_mib();
     let share_seeds = scaled(SHARE_SEEDS_MAX, seconds);
@@ -123,7 +124,8 @@ fn shares(
     seconds: u64,
     last_seed: u64,
 ) -> Result<(CoreShare, CoreShare), String> {
-    let (mut quiet, mut seeds) = (CoreShare::default(), CoreShare::default());
+    let mut quiet = CoreShare::default();
+    let mut seeds = CoreShare::default();
     let rounds = scaled(SHARE_ROUNDS_MAX, seconds);
     quiet.add(&bench_config(seconds.min(SHARE_SECONDS_MAX)), rounds)?;
     let mut progress = Progress::new("seeds", Some(last_seed));

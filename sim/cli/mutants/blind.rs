@@ -90,7 +90,8 @@ pub(super) fn run(tree: &Tree, args: &BlindArgs, common: &Common<'_>, json: bool
         Err(Ended::Failed(what)) => return Err(what),
         Err(Ended::Stopped | Ended::OutOfTime) => false,
     };
-    let (score, wall_secs) = (printer.score, began.elapsed().as_secs_f64());
+    let score = printer.score;
+    let wall_secs = began.elapsed().as_secs_f64();
     if json {
         let summary = serde_json::json!({
             "type": "summary", "draw": plan.draw, "score": score, "complete": complete, "wall_secs": wall_secs,

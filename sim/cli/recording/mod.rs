@@ -110,7 +110,9 @@ fn warnings(recording: &Recording, report: &Report, version: &str) -> SortedSet<
 
 fn print_step(out: &mut impl Write, event: &Event<'_>, json: bool) {
     let Event { file, at, number, step, .. } = event;
-    let (origin, input, effects) = (&file.origin, step.input_text(), step.effect_texts());
+    let origin = &file.origin;
+    let input = step.input_text();
+    let effects = step.effect_texts();
     if json {
         let step = json!({
             "type": "step",
@@ -124,7 +126,9 @@ fn print_step(out: &mut impl Write, event: &Event<'_>, json: bool) {
         });
         return print::line(out, format_args!("{step}"));
     }
-    let (at, name, start) = (WorldTime::from_nanos(*at), file.machine_name(), origin.start);
+    let at = WorldTime::from_nanos(*at);
+    let name = file.machine_name();
+    let start = origin.start;
     let effects: String = effects.iter().map(|effect| format!(" -> {effect}")).collect();
     print::line(out, format_args!("{at} {name} start {start} step {number}: {input}{effects}"));
 }
@@ -143,7 +147,9 @@ fn print_report(recording: &Recording, report: &Report) {
     let mut files = Vec::from_iter(recording.files.iter().zip(&report.files));
     files.order_by_key(|(file, _)| file.origin.node);
     for (file, FileReport { matched, digest, end, .. }) in files {
-        let (path, steps, end) = (file.path.display(), plural(matched, "step"), describe(end).1);
+        let path = file.path.display();
+        let steps = plural(matched, "step");
+        let end = describe(end).1;
         println!("  {path}: {steps} matched, digest {digest:016x}; {end}");
     }
     let Some(failure) = &report.failure else { return };

@@ -64,7 +64,8 @@ impl Leftovers {
 
     /// Returns the image with this number, counted from 0. Image 0 holds only the durable contents.
     pub fn disk(&self, number: u64) -> DiskImage {
-        let (mut image, mut rest) = (self.durable.clone(), number);
+        let mut image = self.durable.clone();
+        let mut rest = number;
         for choice in &self.choices {
             choice.take(rest % choice.ways(), &mut image);
             rest /= choice.ways();

@@ -277,7 +277,8 @@ impl SimDisk {
     /// Completes the read with this id and, if it succeeds, returns wrong data.
     pub fn misread(&mut self, id: DiskOpId, gives: Misread) -> Option<DiskDone> {
         let pending = self.pending.iter().find(|pending| pending.op.id() == id)?;
-        let (serial, op) = (pending.serial, pending.op.clone());
+        let serial = pending.serial;
+        let op = pending.op.clone();
         let mut done = self.complete(id)?;
         let (DiskOp::Read { file, offset, .. }, DiskOutcome::Read(bytes)) = (op, &mut done.outcome) else {
             return Some(done);

@@ -58,7 +58,9 @@ fn a_barrier_does_not_cover_a_write_submitted_after_it() {
 
 #[test]
 fn a_crash_tears_writes_by_the_atomic_unit_and_in_every_mix() {
-    let (mut none, mut all, mut some) = (0, 0, 0);
+    let mut none = 0;
+    let mut all = 0;
+    let mut some = 0;
     for seed in 0..200 {
         for unit in [512, 4096] {
             let mut disk = disk(seed, unit);
@@ -94,7 +96,9 @@ fn of_two_unbarriered_writes_the_later_may_survive_alone() {
 
 #[test]
 fn an_interrupted_allocation_leaves_the_file_missing_unchanged_or_zeroed() {
-    let (mut away, mut old, mut zeroed) = (0, 0, 0);
+    let mut away = 0;
+    let mut old = 0;
+    let mut zeroed = 0;
     for seed in 0..100 {
         let mut disk = disk(seed, 512);
         run(&mut disk, write(2, 0, 7, 1));
@@ -136,7 +140,8 @@ fn reads_see_what_completed_and_name_what_is_missing() {
 #[test]
 fn put_replaces_a_file_atomically() {
     let put = |byte| DiskOp::Put { id: DiskOpId(9), file: FILE, data: Blob::from(vec![byte; 3 * BLOCK]) };
-    let (mut before, mut after) = (0, 0);
+    let mut before = 0;
+    let mut after = 0;
     for seed in 0..50 {
         let mut disk = disk(seed, 512);
         assert_eq!(run(&mut disk, put(1)), DiskOutcome::Done);

@@ -170,30 +170,39 @@ impl Subject {
             }
             PeerMessage::RequestSnapshot(request) => {
                 let view = request.chunks.first().copied().map_or(0, u64::from);
-                let (group, op) = (request.group.get(), request.at_least.get());
+                let group = request.group.get();
+                let op = request.at_least.get();
                 Self { kind: MessageKind::RequestSnapshot, group, view, op, bytes: 0 }
             }
             PeerMessage::SnapshotChunk(chunk) => {
-                let (group, view, op) = (chunk.group.get(), u64::from(chunk.index), chunk.name.op.get());
+                let group = chunk.group.get();
+                let view = u64::from(chunk.index);
+                let op = chunk.name.op.get();
                 let bytes = chunk.bytes.as_slice().len() as u64;
                 Self { kind: MessageKind::SnapshotChunk, group, view, op, bytes }
             }
             PeerMessage::RequestChunk(request) => {
-                let (group, view, op) = (request.group.get(), request.offset, request.number);
+                let group = request.group.get();
+                let view = request.offset;
+                let op = request.number;
                 Self { kind: MessageKind::RequestChunk, group, view, op, bytes: 0 }
             }
             PeerMessage::ChunkPiece(piece) => {
-                let (group, view, op) = (piece.group.get(), piece.offset, piece.number);
+                let group = piece.group.get();
+                let view = piece.offset;
+                let op = piece.number;
                 let bytes = piece.bytes.as_slice().len() as u64;
                 Self { kind: MessageKind::ChunkPiece, group, view, op, bytes }
             }
             PeerMessage::ChunkGone(gone) => {
-                let (group, op) = (gone.group.get(), gone.first);
+                let group = gone.group.get();
+                let op = gone.first;
                 Self { kind: MessageKind::ChunkGone, group, view: 0, op, bytes: 0 }
             }
             PeerMessage::Digests(digests) => {
                 let op = digests.checkpoints.last().map_or(0, |newest| newest.op.get());
-                let (group, view) = (digests.group.get(), u64::from(digests.asks));
+                let group = digests.group.get();
+                let view = u64::from(digests.asks);
                 Self { kind: MessageKind::Digests, group, view, op, bytes: 0 }
             }
             PeerMessage::Group { group, body: GroupMessage::Vsr(body) } => {

@@ -33,7 +33,8 @@ fn messages_arrive_later_and_overtake_each_other() {
 #[test]
 fn loss_and_duplication_match_the_configured_rates() {
     let mut net = net(NetModel { loss_ppm: 100_000, duplicate_ppm: 50_000, ..PERFECT });
-    let (mut lost, mut doubled) = (0, 0);
+    let mut lost = 0;
+    let mut doubled = 0;
     for op in 0..20_000 {
         match net.fate(NOW, A, B, about(MessageKind::Prepare, op)).arrivals {
             [None, _] => lost += 1,
@@ -49,7 +50,8 @@ fn loss_and_duplication_match_the_configured_rates() {
 #[test]
 fn message_delivery_does_not_depend_on_other_messages() {
     let model = NetModel { loss_ppm: 300_000, duplicate_ppm: 300_000, ..PERFECT };
-    let (mut alone, mut crowded) = (net(model), net(model));
+    let mut alone = net(model);
+    let mut crowded = net(model);
     for op in 0..300 {
         crowded.fate(NOW, B, A, about(MessageKind::PrepareOk, op));
         crowded.fate(NOW, A, CLIENT, about(MessageKind::Reply, op));

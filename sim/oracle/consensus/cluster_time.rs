@@ -223,7 +223,8 @@ impl ClusterTime {
         entry: &Entry,
         found: &mut Vec<Violation>,
     ) {
-        let (header, hash) = (entry.header(), entry.hash());
+        let header = entry.header();
+        let hash = entry.hash();
         let stamp = header.timestamp().as_nanos();
         if self.stamps.insert((group, hash), stamp).is_some() {
             return;

@@ -100,8 +100,8 @@ pub(in crate::oracle) fn judge_raft(
     checked: u64,
     sent: &mut SentMessages,
 ) -> Result<(), Broken> {
-    let (durable_state, term) =
-        (durable.map(DurableLog::durable_state).unwrap_or_default(), message.term().get());
+    let durable_state = durable.map(DurableLog::durable_state).unwrap_or_default();
+    let term = message.term().get();
     sent.compared.send_implies_durable += 1;
     match message {
         RaftMessage::PreVoteReply { granted, .. } if *granted || term <= durable_state.view => Ok(()),
@@ -202,7 +202,8 @@ fn check_view_change(
         return Err(early(&format!("DoViewChange for {claimed}"), durable_state));
     }
     for slot in message.suffix.iter().filter(|slot| slot.header.op().get() > 0) {
-        let (op, hash) = (slot.header.op().get(), slot.header.hash());
+        let op = slot.header.op().get();
+        let hash = slot.header.hash();
         let entry = durable.and_then(|log| log.entry(op)).filter(|entry| entry.hash == hash);
         if let Some(entry) = entry.filter(|entry| entry.may_be_faulty()) {
             check_corrupt_entry(message, op, (slot.present, slot.nack), entry, compared)?;
@@ -301,7 +302,8 @@ impl SentMessages {
     fn leave(&mut self, message: &DoViewChange, durable: Option<&DurableLog>) -> Result<(), Broken> {
         let slots =
             message.suffix.iter().map(|slot| (slot.header.op().get(), slot.header.hash(), slot.present));
-        let (view, log_view) = (message.view.get(), message.log_view.get());
+        let view = message.view.get();
+        let log_view = message.log_view.get();
         let now = DoViewChangeSummary { view, log_view, slots: slots.collect() };
         let Some(before) = self.left.replace(now.clone()) else { return Ok(()) };
         if before.view != now.view {

@@ -369,7 +369,8 @@ impl Group {
             return Err(Broken::new("LeaderComplete", what));
         }
         for header in headers {
-            let (op, hash) = (header.op().get(), header.hash());
+            let op = header.op().get();
+            let hash = header.hash();
             match self.at(op) {
                 Some(committed) if committed.view <= view && committed.hash != hash => {
                     let what = format!(
@@ -496,7 +497,8 @@ impl Group {
                     .and_then(|node| self.place(node))
                     .is_some_and(|place| seen.holders.has(place));
             if !voters.has_majority_in(seen.holders) && !survives {
-                let (holders, voters) = (voters.count_in(seen.holders), voters.count());
+                let holders = voters.count_in(seen.holders);
+                let voters = voters.count();
                 let what = format!(
                     "expected a majority to hold op {op} ({hash:?}) durably before view {view} committed \
                      it, but only {holders} of {voters} voters did"

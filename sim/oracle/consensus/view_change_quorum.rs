@@ -128,7 +128,8 @@ impl ViewChangeRequests {
         self.compared += 1;
         let others =
             self.requested.iter().filter(|(voter, requested)| **voter != node && **requested >= view).count();
-        let (requests, quorum) = (others + 1, self.requested.len() / 2 + 1);
+        let requests = others + 1;
+        let quorum = self.requested.len() / 2 + 1;
         if requests >= quorum {
             return Ok(());
         }

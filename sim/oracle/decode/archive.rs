@@ -53,8 +53,13 @@ pub(crate) fn read(file: &[u8]) -> Result<Chunk, String> {
     if blake3::hash(hashed).as_bytes() != hash.as_bytes() {
         return Err("the archive chunk's header does not match its hash".to_owned());
     }
-    let (group, count, number) = (GroupId::new(head.u32(40)?), head.usize(44)?, head.u64(48)?);
-    let (first, parent, last, index_hash) = (head.u64(56)?, head.hash(64)?, head.hash(96)?, head.hash(128)?);
+    let group = GroupId::new(head.u32(40)?);
+    let count = head.usize(44)?;
+    let number = head.u64(48)?;
+    let first = head.u64(56)?;
+    let parent = head.hash(64)?;
+    let last = head.hash(96)?;
+    let index_hash = head.hash(128)?;
     let names = head.usize(168)?;
     let name = |at: usize| Ok::<_, String>((head.u64(at)?, head.hash(at + 32)?));
     let earlier = (0..names).map(|nth| name(176 + 64 * nth)).collect::<Result<_, _>>()?;
@@ -65,15 +70,18 @@ pub(crate) fn read(file: &[u8]) -> Result<Chunk, String> {
         return Err("the archive chunk's index does not match the hash in the header".to_owned());
     }
 
-    let (mut at, mut below) = (index_end, parent);
+    let mut at = index_end;
+    let mut below = parent;
     let mut entries = Vec::with_capacity(count);
     for nth in 0..count {
         let op = first + nth as u64;
-        let (time, from) = (head.u64(BLOCK + 16 * nth)?, head.u64(BLOCK + 16 * nth + 8)?);
+        let time = head.u64(BLOCK + 16 * nth)?;
+        let from = head.u64(BLOCK + 16 * nth + 8)?;
         let layout =
             file.get(at..at + HEADER).ok_or("an entry header runs past the end of the archive chunk file")?;
         let header = Fields(layout);
-        let (hash, payload_bytes) = (header.hash(0)?, header.usize(156)?);
+        let hash = header.hash(0)?;
+        let payload_bytes = header.usize(156)?;
         let payload = file
             .get(at + HEADER..at + HEADER + payload_bytes)
             .ok_or("a payload runs past the end of the archive chunk file")?;

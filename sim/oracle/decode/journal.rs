@@ -153,7 +153,9 @@ pub(crate) fn read(
     }
     let generation = head.u64(8)?;
     let hash = head.hash(16)?;
-    let (length, head_bytes, body_bytes) = (head.usize(112)?, head.usize(116)?, head.usize(120)?);
+    let length = head.usize(112)?;
+    let head_bytes = head.usize(116)?;
+    let body_bytes = head.usize(120)?;
     if length != data.len() || !length.is_multiple_of(BLOCK) {
         return Err(format!("the flush's length field is {length} and its size is {} bytes", data.len()));
     }
@@ -168,7 +170,8 @@ pub(crate) fn read(
         return Err("the two copies of the segment generation number in the flush differ".to_owned());
     }
     let body = head_bytes..head_bytes + body_bytes;
-    let (commits, records) = (head.usize(124)?, head.usize(128)?);
+    let commits = head.usize(124)?;
+    let records = head.usize(128)?;
     if head.usize(104)? as u64 * BLOCK as u64 != offset {
         return Err(format!("the flush's header places it at another block, {}", head.usize(104)?));
     }
@@ -223,8 +226,10 @@ fn read_line(
     verified: &mut VerifiedEntries,
 ) -> Result<(Option<Record>, usize), String> {
     let head = Fields(data);
-    let (group, ordinal) = (GroupId::new(head.u32(at + 4)?), head.u64(at + 8)?);
-    let (offset, length) = (head.usize(at + 16)?, head.usize(at + 20)?);
+    let group = GroupId::new(head.u32(at + 4)?);
+    let ordinal = head.u64(at + 8)?;
+    let offset = head.usize(at + 16)?;
+    let length = head.usize(at + 20)?;
     if offset.checked_add(length).is_none_or(|end| end > body.len()) {
         return Err(format!("the record with ordinal {ordinal} lies outside the flush's body"));
     }
@@ -243,7 +248,8 @@ fn read_line(
         }
         2 => (RecordKind::Truncation(head.u64(rest)?), LINE + 8),
         3 => {
-            let (bytes, line) = (&data[place], LINE + 32);
+            let bytes = &data[place];
+            let line = LINE + 32;
             if blake3::hash(bytes).as_bytes() != head.hash(rest)?.as_bytes() {
                 return Err(format!("the hard state with ordinal {ordinal} does not match its hash"));
             }
@@ -257,11 +263,13 @@ fn read_line(
             let header = header.ok_or_else(|| {
                 format!("the journal record is truncated: the data ends before byte {}", rest + ENTRY_HEADER)
             })?;
-            let (fields, hash) = (Fields(header), Fields(header).hash(0)?);
+            let fields = Fields(header);
+            let hash = Fields(header).hash(0)?;
             if blake3::hash(&header[32..]).as_bytes() != hash.as_bytes() {
                 return Err(format!("the lost-entry record with ordinal {ordinal} does not match its hash"));
             }
-            let (op, parent) = (fields.u64(136)?, fields.hash(32)?);
+            let op = fields.u64(136)?;
+            let parent = fields.hash(32)?;
             (RecordKind::FaultyEntry { op, hash, parent }, LINE + ENTRY_HEADER)
         }
         other => return Err(format!("the journal record with ordinal {ordinal} has unknown kind {other}")),
@@ -301,7 +309,9 @@ fn read_entry(
         format!("the journal record is truncated: the data ends before byte {}", at + ENTRY_HEADER)
     })?;
     let header = Fields(bytes);
-    let (hash, parent, payload_hash) = (header.hash(0)?, header.hash(32)?, header.hash(64)?);
+    let hash = header.hash(0)?;
+    let parent = header.hash(32)?;
+    let payload_hash = header.hash(64)?;
     let op = header.u64(136)?;
     let payload_bytes = header.usize(156)?;
     let is_commands = header.array::<1>(160)? == &[COMMANDS];
@@ -357,8 +367,10 @@ fn in_file(file: FileId, bytes: Option<Bytes>) -> Vec<LocatedFlush> {
         // The generation is stored twice. Take the lower copy: if corruption raised one, all later
         // flushes would look stale.
         let generation = head.u64(8).ok()?.min(head.u64(48).ok()?);
-        let (number, barrier) = (head.u64(56).ok()?, head.u64(96).ok()?);
-        let (offset, data) = (offset as u64, bytes.slice_ref(data));
+        let number = head.u64(56).ok()?;
+        let barrier = head.u64(96).ok()?;
+        let offset = offset as u64;
+        let data = bytes.slice_ref(data);
         Some(LocatedFlush { file, offset, generation, number, barrier, data })
     };
     let mut flushes: Vec<LocatedFlush> = (0..bytes.len()).step_by(BLOCK).filter_map(flush_at).collect();
@@ -406,7 +418,8 @@ pub(crate) fn commands(payload: &[u8]) -> Option<Vec<CommandId>> {
     let mut at = 0;
     while at < payload.len() {
         let client = u128::from_le_bytes(*batch.array(at).ok()?);
-        let (session, number) = (batch.u64(at + 16).ok()?, batch.u64(at + 24).ok()?);
+        let session = batch.u64(at + 16).ok()?;
+        let number = batch.u64(at + 24).ok()?;
         commands.push(CommandId { client, session, number });
         at += COMMAND + batch.usize(at + 32).ok()?;
     }

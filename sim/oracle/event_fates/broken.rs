@@ -20,7 +20,8 @@ impl Broken {
     }
 
     pub(super) fn violation(self) -> Violation {
-        let (node, group) = (None, None);
+        let node = None;
+        let group = None;
         Violation { invariant: self.invariant, node, group, what: in_words(&self.what), site: self.site }
     }
 }

@@ -181,7 +181,8 @@ impl Topic {
         compared: &mut Compared,
     ) -> Result<(), Broken> {
         for delivery in &open.deliveries {
-            let (seq, offset) = (delivery.grant.seq, delivery.offset);
+            let seq = delivery.grant.seq;
+            let offset = delivery.offset;
             compared.never_early += 1;
             let due = self.due.get(&offset).copied().unwrap_or(u64::MAX);
             let granted = times.get(delivery.grant.op);
@@ -259,8 +260,8 @@ impl Topic {
     ) -> Result<(), Broken> {
         compared.fire_once += 1;
         let is_news = !self.ready.contains_key(&seq);
-        let (of_seq, of_offset) =
-            (*self.ready.entry(seq).or_insert(offset), *self.seqs.entry(offset).or_insert(seq));
+        let of_seq = *self.ready.entry(seq).or_insert(offset);
+        let of_offset = *self.seqs.entry(offset).or_insert(seq);
         if (of_seq, of_offset) != (offset, seq) {
             let what = format!(
                 "expected each event to have one position in the delivery order, but event {offset} is \

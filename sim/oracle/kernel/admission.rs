@@ -266,7 +266,8 @@ impl Admission {
     ) -> Result<(), Violation> {
         let Limits { command_bytes_max, outbox_max, outbox_bytes_max, queue_requests_max, .. } = self.limits;
         let admitted = self.nodes.or_default(node).commands.or_default(command.group);
-        let (bytes, is_too_long) = (command.bytes, command.bytes > command_bytes_max as usize);
+        let bytes = command.bytes;
+        let is_too_long = command.bytes > command_bytes_max as usize;
         self.refusals += 1;
         if is_too_long != matches!(answer, Some(Answer::TooLong { .. })) {
             let what = format!(
@@ -437,7 +438,8 @@ impl Admission {
 
     fn check_pipeline(&self, message: &GroupMessage) -> Result<(), Violation> {
         let Act::Proposed { view, commit, entries: [.., entry] } = Act::of(message) else { return Ok(()) };
-        let (ahead, most) = (entry.op().above(commit), self.limits.pipeline_entries_max);
+        let ahead = entry.op().above(commit);
+        let most = self.limits.pipeline_entries_max;
         // A new view may start with a longer tail, which includes Raft's no-op.
         if ahead <= u64::from(most) || entry.header().view() != view || entry.header().is_noop() {
             return Ok(());

@@ -276,7 +276,9 @@ impl GroupModel {
             self.check_turn(step, place, token.0)?;
         }
         let lasts = claim.map_or(step.context.attempt_ns, |(_, lease)| lease_ns(lease));
-        let (node, is_leased, until) = (step.node, claim.is_some(), step.now.saturating_add(lasts));
+        let node = step.node;
+        let is_leased = claim.is_some();
+        let until = step.now.saturating_add(lasts);
         let running = Running { node, number, is_leased, until, is_expired: false, result: None };
         self.running.insert((token.0, place), running);
         let most = step.context.limits.side_effects_max as usize;
@@ -380,7 +382,8 @@ impl GroupModel {
         attempts: &[Attempt],
     ) -> Result<(), Violation> {
         attempts.iter().try_for_each(|attempt| self.start(step, attempt, Some((queue, lease))))?;
-        let (granted, most) = (attempts.len(), most.min(CLAIM_MAX) as usize);
+        let granted = attempts.len();
+        let most = most.min(CLAIM_MAX) as usize;
         if granted > most {
             let what = format!("expected a worker to get at most {most} side effects, but it got {granted}");
             return Err(Violation::new("Bounded", what));

@@ -91,7 +91,8 @@ impl EffectHistories {
             AttemptResult::Failed { .. } if counted < history.attempts_max => return,
             AttemptResult::Failed { why, .. } | AttemptResult::Refused(why) => Some(why.as_slice().len()),
         };
-        let (place, bytes) = (history.place, history.bytes);
+        let place = history.place;
+        let bytes = history.bytes;
         history.transitions.push((op, Transition::Ended(report)));
         if let Some(why) = why {
             let bytes = bytes + why as u64;

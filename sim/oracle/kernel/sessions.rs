@@ -125,7 +125,8 @@ impl Sessions {
     /// Checks a reply. `commit` is the highest committed op.
     pub(in crate::oracle) fn reply(&mut self, reply: &Reply, commit: u64) -> Result<(), Broken> {
         let Answer::Committed { op, outcome } = &reply.answer else { return Ok(()) };
-        let (op, number) = (op.get(), reply.number.get());
+        let op = op.get();
+        let number = reply.number.get();
         self.compared.reply_only_committed += 1;
         if op > commit {
             let what = format!(
@@ -183,7 +184,8 @@ impl Sessions {
         };
         self.compared.same_reply += 1;
         if first != outcome {
-            let (first, outcome) = (summary::outcome(first), summary::outcome(outcome));
+            let first = summary::outcome(first);
+            let outcome = summary::outcome(outcome);
             let what = format!(
                 "expected the same reply to each retry of request {number} of client {}, but it got \
                  {first} and then {outcome}",

@@ -374,7 +374,8 @@ impl GroupModel {
         if matches!(verdict, Verdict::TookEffect | Verdict::Repeated | Verdict::Refused) {
             compared.fence += 1;
             if attempt.token < self.accepted {
-                let (token, later) = (attempt.token, self.accepted);
+                let token = attempt.token;
+                let later = self.accepted;
                 let what = format!(
                     "expected the receiver to reject fencing tokens below {later}, but it accepted \
                      side effect {place} under token {token}"

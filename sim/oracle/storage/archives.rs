@@ -218,7 +218,8 @@ impl Log {
                 "expected a successful log lookup of {at} to return entries, but it returned none"
             ));
         };
-        let (op, time) = (first.op().get(), first.header().timestamp().as_nanos());
+        let op = first.op().get();
+        let time = first.header().timestamp().as_nanos();
         let is_the_one = match at {
             At::Op(op) => op == first.op(),
             At::Time(at) => {
@@ -254,7 +255,8 @@ impl Log {
                     header.op()
                 ));
             }
-            let (hash, time) = (entry.hash(), header.timestamp().as_nanos());
+            let hash = entry.hash();
+            let time = header.timestamp().as_nanos();
             self.note(Archived { op, hash, time, bytes: 0 })?;
         }
         Ok(())

@@ -66,7 +66,9 @@ impl Disk {
             let payload = entry.at..entry.at + entry.payload.bytes.len();
             if payload.start < harmed.end && harmed.start < payload.end {
                 let place = offset + payload.start as u64..offset + payload.end as u64;
-                let (group, op, read_at) = (record.group, entry.op, WorldTime::ZERO);
+                let group = record.group;
+                let op = entry.op;
+                let read_at = WorldTime::ZERO;
                 let flush = offset..offset + data.len() as u64;
                 self.corrupt.push(CorruptEntry { group, op, file, place, flush, reads: 0, read_at });
             }

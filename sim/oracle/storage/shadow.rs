@@ -407,7 +407,8 @@ impl DiskShadow {
         }
         let durable = self.durable.map_or(0, |(number, _)| number);
         if flush.barrier > durable {
-            let (barrier, generation) = (flush.barrier, flush.generation);
+            let barrier = flush.barrier;
+            let generation = flush.generation;
             let what = format!(
                 "expected journal flush {number} of generation {generation} to claim durability only \
                  up to flush {durable}, but it claims flush {barrier}"
@@ -506,7 +507,8 @@ impl DiskShadow {
             let log = self.logs.or_default(record.group);
             match &record.kind {
                 RecordKind::Entry(entry) => {
-                    let (hash, parent) = (entry.hash, entry.parent);
+                    let hash = entry.hash;
+                    let parent = entry.parent;
                     // An op that the current snapshot covers keeps its committed entry. A copy of
                     // another entry may have been in flight to the journal when a peer's snapshot
                     // was installed.

@@ -40,8 +40,10 @@ impl Stage {
     /// Creates nodes that accept a clock jump only after `clock_leap`.
     fn with_clock_leap(offsets_ms: [i64; 3], clock_leap: Nanos) -> Self {
         let mut oracle = ClusterTime::default();
-        let (nodes, groups) = ([1, 2, 3].map(NodeId::new), [init()]);
-        let (limits, timeouts) = (Limits::default(), Timeouts { clock_leap, ..Timeouts::default() });
+        let nodes = [1, 2, 3].map(NodeId::new);
+        let groups = [init()];
+        let limits = Limits::default();
+        let timeouts = Timeouts { clock_leap, ..Timeouts::default() };
         let begin = Observed::Begin { nodes: &nodes, groups: &groups, limits: &limits, timeouts: &timeouts };
         oracle.observe(WorldTime::ZERO, &begin, &mut Vec::new());
         let mut stage = Self { oracle, head: init().genesis(), at: WorldTime::ZERO };

@@ -13,7 +13,9 @@ fn committed() -> (Group, Vec<Entry>) {
     let entries = chain(&init, 2, 1);
     let mut group = Group::new(&init, &init.voters, Protocol::Vsr);
     for entry in &entries {
-        let (op, hash, parent) = (entry.op().get(), entry.hash(), entry.header().parent());
+        let op = entry.op().get();
+        let hash = entry.hash();
+        let parent = entry.header().parent();
         group.see_entry(op, hash, parent, || Payload { is_commands: false, bytes: Bytes::new() });
         assert_eq!(name(group.lead(1, op, hash)), "held");
     }
@@ -109,7 +111,8 @@ fn committed_entries_survive_in_every_later_view() {
 fn an_entry_that_does_not_follow_the_one_below_is_reported() {
     let (mut group, _) = committed();
     let stray = chain(&init(3), 2, 9).remove(1);
-    let (hash, parent) = (stray.hash(), stray.header().parent());
+    let hash = stray.hash();
+    let parent = stray.header().parent();
     group.see_entry(2, hash, parent, || Payload { is_commands: false, bytes: Bytes::new() });
     for node in [1, 2] {
         group.hold(NodeId::new(node), 2, hash);

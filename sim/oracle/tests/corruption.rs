@@ -22,7 +22,8 @@ const VIEW: u64 = 1;
 
 /// Returns an oracle that has observed a single voter write its journal, and those writes.
 fn written() -> (Replication, Vec<(u64, Bytes)>) {
-    let (mut oracle, writes) = (Replication::default(), real_writes());
+    let mut oracle = Replication::default();
+    let writes = real_writes();
     see(
         &mut oracle,
         &Observed::Begin {
@@ -102,7 +103,8 @@ fn idle() -> NodeStatus {
 fn acknowledging_a_corrupt_entry_is_reported() {
     let (mut oracle, writes) = written();
     let entry = rot(&mut oracle, &writes);
-    let (view, op) = (View::new(VIEW), Op::new(2));
+    let view = View::new(VIEW);
+    let op = Op::new(2);
     let acknowledge = VsrMessage::PrepareOk { view, from: op, to: op, hash: entry.hash };
     assert_eq!(say(&mut oracle, acknowledge.clone()), [""; 0], "the running process has the entry in memory");
     see(&mut oracle, &Observed::Start { node: NODE, boot: 2 });
@@ -118,7 +120,8 @@ fn reporting_a_corrupt_entry_as_present_or_nacking_it_is_a_violation() {
     rot(&mut oracle, &writes);
     let header: EntryHeader = header_of(2, &writes);
     let message = |present, nack| {
-        let (view, log_view) = (View::new(VIEW), View::new(VIEW));
+        let view = View::new(VIEW);
+        let log_view = View::new(VIEW);
         let suffix = vec![SuffixEntry { header, present, nack }];
         VsrMessage::DoViewChange(DoViewChange { view, log_view, commit: Op::GENESIS, suffix })
     };
@@ -202,7 +205,8 @@ fn corruption_read_twice_and_not_repaired_is_reported() {
         found.iter().map(|Violation { invariant, .. }| *invariant).collect::<Vec<_>>()
     };
     let told = |outcomes: &[DiskOutcome], writes_again, ends| told_with(2, outcomes, writes_again, ends);
-    let (read, failed) = (DiskOutcome::Read(Blob::default()), DiskOutcome::Failed);
+    let read = DiskOutcome::Read(Blob::default());
+    let failed = DiskOutcome::Failed;
     assert_eq!(told(&[read.clone(), read.clone()], false, 5_000_000_000), ["RotRepaired"]);
     assert_eq!(told(&[read.clone(), read.clone()], true, 5_000_000_000), [""; 0], "it was written again");
     assert_eq!(

@@ -26,7 +26,8 @@ fn beat(groups: Vec<GroupBeat>) -> NodeEffect {
 }
 
 fn says_something() -> NodeEffect {
-    let (group, view) = (GroupId::new(0), View::new(1));
+    let group = GroupId::new(0);
+    let view = View::new(1);
     beat(vec![GroupBeat {
         group,
         view,
@@ -91,7 +92,8 @@ fn durable_knowledge_survives_a_restart() {
 #[test]
 fn the_violation_names_the_kind_sender_and_receiver_of_the_message() {
     let mut found = Vec::new();
-    let (effects, status) = (&[says_something()], &NodeStatus::default());
+    let effects = &[says_something()];
+    let status = &NodeStatus::default();
     let step = Observed::Step { node: NODE, effects, status, changed: &[] };
     AmnesiacMute::default().observe(WorldTime::ZERO, &step, &mut found);
     assert_eq!(

@@ -42,8 +42,11 @@ impl TestShadow {
 
     /// Makes a flush with these records durable.
     fn fold(&mut self, records: Vec<Record>) {
-        let (hash, previous) = (Hash::ZERO, Hash::ZERO);
-        let (generation, number, barrier) = (1, 1, 0);
+        let hash = Hash::ZERO;
+        let previous = Hash::ZERO;
+        let generation = 1;
+        let number = 1;
+        let barrier = 0;
         let flush = Flush {
             generation,
             head: 0,
@@ -99,7 +102,8 @@ fn after_a_crash_only_the_intact_prefix_is_durable() {
         test.shadow.crash(disk.durable(), &mut test.broken, &mut |_| records += 1);
         records
     };
-    let (first, second) = (survives(&[0]), survives(&[0, 1]));
+    let first = survives(&[0]);
+    let second = survives(&[0, 1]);
     assert!(first > 0 && second >= first);
     assert_eq!(survives(&[1, 2]), 0, "losing the first flush loses all later ones");
     assert_eq!(survives(&[0, 2]), first);

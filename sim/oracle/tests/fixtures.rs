@@ -19,7 +19,8 @@ pub(super) const FILE: FileId = FileId::Segment(0);
 
 pub(super) fn init(voters: u64) -> GroupInit {
     let voters = (1..=voters).map(NodeId::new).collect();
-    let (cluster, group) = (ClusterId::new(7), GroupId::new(0));
+    let cluster = ClusterId::new(7);
+    let group = GroupId::new(0);
     GroupInit { cluster, group, kind: "register".to_owned(), voters, sessions_max: 2, archive: None }
 }
 
@@ -29,7 +30,8 @@ pub(super) fn real_writes() -> Vec<(u64, Bytes)> {
     let limits = Limits { batch_bytes_max: 8 << 10, command_bytes_max: 4 << 10, ..Limits::default() };
     let engine =
         EngineConfig { segment_bytes: 1 << 20, flush_bytes_max: 64 << 10, ..EngineConfig::default() };
-    let (cluster, timeouts) = (identity.cluster, Timeouts::default());
+    let cluster = identity.cluster;
+    let timeouts = Timeouts::default();
     let config = NodeConfig { cluster, node: identity.node, engine, limits, timeouts };
     let mut node = Node::new(config, chronon_db::builtin::Builtin, [3; 32]);
     let mut disk = empty_disk();

@@ -11,7 +11,8 @@ use super::fixtures::{command, init};
 use crate::oracle::linearizability::History;
 
 fn asked(client: u128, number: u64, body: &RegisterCommand) -> Command {
-    let (client, session) = (ClientId::new(client), SessionId::new(1));
+    let client = ClientId::new(client);
+    let session = SessionId::new(1);
     Command { client, session, number: RequestNumber::new(number), body: Blob::from(codec::encode(body)) }
 }
 
@@ -46,7 +47,8 @@ fn a_stale_read_is_reported_whatever_the_log_says() {
 
 #[test]
 fn a_stale_read_that_bypasses_the_log_is_reported() {
-    let (key, value) = (Blob::from(b"r".to_vec()), Blob::from(b"v".to_vec()));
+    let key = Blob::from(b"r".to_vec());
+    let value = Blob::from(b"v".to_vec());
     let write = asked(1, 1, &RegisterCommand::Write { key: key.clone(), value: value.clone() });
     let question = Blob::from(codec::encode(&BuiltinQuery::Value { key: key.clone() }));
     let judged = |seen: Option<Blob>| {

@@ -12,7 +12,9 @@ use crate::oracle::storage::shadow::DurableLog;
 fn a_message_that_claims_more_than_is_durable_is_reported() {
     let init = init(3);
     let entries = chain(&init, 1, 1);
-    let (view, op, hash) = (View::new(1), Op::new(1), entries[0].hash());
+    let view = View::new(1);
+    let op = Op::new(1);
+    let hash = entries[0].hash();
     let nothing: Option<&DurableLog> = None;
     let say = |message: &VsrMessage| name(judge(message, nothing, &mut SentMessages::default()));
     let commit = chronon_core::types::CommitIndex::None;
@@ -31,7 +33,8 @@ fn an_ack_for_an_abandoned_view_and_two_logs_for_one_view_are_reported() {
     let init = init(3);
     let suffix = |header: EntryHeader, present| vec![SuffixEntry { header, present, nack: false }];
     let message = |view, header, present| {
-        let (view, log_view) = (View::new(view), View::new(0));
+        let view = View::new(view);
+        let log_view = View::new(0);
         VsrMessage::DoViewChange(DoViewChange {
             view,
             log_view,
@@ -61,7 +64,9 @@ fn losing_acknowledged_entries_across_a_restart_is_reported() {
     let durable_state = |view| HardState { view, log_view: view };
     let mut log = DurableLog::default();
     log.hard_state = Some(durable_state(1));
-    let (mut sent, view, op) = (SentMessages::default(), View::new(1), Op::new(3));
+    let mut sent = SentMessages::default();
+    let view = View::new(1);
+    let op = Op::new(3);
     let acknowledge = VsrMessage::PrepareOk { view, from: op, to: op, hash: Hash::ZERO };
     assert_eq!(
         name(judge(&acknowledge, Some(&log), &mut sent)),

@@ -73,7 +73,8 @@ impl Cluster {
     }
 
     fn receive(&mut self, from: u64, to: u64, message: RaftMessage) {
-        let (ends, disk) = ((NodeId::new(from), NodeId::new(to)), self.disks[to as usize].log(GROUP));
+        let ends = (NodeId::new(from), NodeId::new(to));
+        let disk = self.disks[to as usize].log(GROUP);
         if let RaftMessage::VoteReply { term, granted: true } = message {
             self.group.leave(ends.0, term.get());
         }
@@ -81,7 +82,8 @@ impl Cluster {
     }
 
     fn send(&mut self, from: u64, to: u64, message: &RaftMessage) -> &'static str {
-        let (ends, disk) = ((NodeId::new(from), NodeId::new(to)), self.disks[from as usize].log(GROUP));
+        let ends = (NodeId::new(from), NodeId::new(to));
+        let disk = self.disks[from as usize].log(GROUP);
         let judged = self.model.send(ends, message, &mut self.group, disk);
         name(judged.and_then(|()| judge_raft(message, disk, 0, &mut SentMessages::default())))
     }
@@ -102,7 +104,9 @@ impl Cluster {
     }
 
     fn write(&mut self, node: u64, entry: &Entry) {
-        let (op, hash, term) = (entry.op().get(), entry.hash(), entry.header().view());
+        let op = entry.op().get();
+        let hash = entry.hash();
+        let term = entry.header().view();
         self.group.see_sent(entry);
         assert_eq!(name(self.model.see_entry(term, op, hash, &mut self.group)), "held");
         let payload = Payload { is_commands: true, bytes: Bytes::new() };
@@ -139,7 +143,9 @@ fn entry(parent: Option<&Entry>, term: u64) -> Entry {
 }
 
 fn hard_state(term: u64, vote: Option<u64>, commit: u64) -> Bytes {
-    let (term, vote, commit) = (View::new(term), vote.map(NodeId::new), Op::new(commit));
+    let term = View::new(term);
+    let vote = vote.map(NodeId::new);
+    let commit = Op::new(commit);
     codec::encode(&HardState { term, vote, commit, membership: Membership::founding(&init(3)) }).into()
 }
 
@@ -275,14 +281,16 @@ fn a_follower_commits_only_what_it_has_matched_with_this_leader() {
 #[test]
 fn a_buffered_heartbeat_of_an_earlier_term_justifies_only_what_was_matched_and_announced() {
     let (mut cluster, _) = Cluster::led();
-    let (one, ends) = (View::new(1), (NodeId::new(1), NodeId::new(3)));
+    let one = View::new(1);
+    let ends = (NodeId::new(1), NodeId::new(3));
     cluster.trigger = Trigger::Leader;
     let mut unmatched = cluster.clone();
     unmatched.model.receive_heartbeat(ends, one, Op::new(1));
     assert_eq!(unmatched.show(3, Role::Backup, 2, (1, 1)), "CommitWithinMatch");
 
     let (prev_op, prev_term, commit) = Default::default();
-    let (prev_hash, entries) = (cluster.first.header().parent(), vec![cluster.first.clone()]);
+    let prev_hash = cluster.first.header().parent();
+    let entries = vec![cluster.first.clone()];
     let first = RaftMessage::AppendEntries { term: one, prev_op, prev_term, prev_hash, commit, entries };
     cluster.receive(1, 3, first);
     cluster.model.receive_heartbeat(ends, one, Op::GENESIS);

@@ -21,7 +21,8 @@ const GROUP: GroupId = GroupId::new(1);
 
 fn init() -> GroupInit {
     let voters = (1..=3).map(NodeId::new).collect();
-    let (cluster, kind) = (ClusterId::new(7), "post".to_owned());
+    let cluster = ClusterId::new(7);
+    let kind = "post".to_owned();
     GroupInit { cluster, group: GROUP, kind, voters, sessions_max: 2, archive: None }
 }
 
@@ -75,9 +76,12 @@ impl Script {
             timeouts: &Timeouts::default(),
         };
         assert_eq!(script.see(&begin), Vec::<&str>::new());
-        let (target, body) = ("sink".to_owned(), Blob::from(b"body".to_vec()));
+        let target = "sink".to_owned();
+        let body = Blob::from(b"body".to_vec());
         let send = PostCommand::Send { target, body, retry: Retry::default() };
-        let (client, session, number) = (ClientId::new(1), SessionId::new(1), RequestNumber::new(1));
+        let client = ClientId::new(1);
+        let session = SessionId::new(1);
+        let number = RequestNumber::new(1);
         let command = Command { client, session, number, body: Blob::from(codec::encode(&send)) };
         script.see(&Observed::Invoke { operation: 1, process: 1, group: GROUP, command: &command });
         let letter = attempt().id;
@@ -134,7 +138,8 @@ impl Script {
     fn shows_dead(&mut self, op: u64, rows: Vec<DeadRow>) -> Vec<&'static str> {
         let count = rows.len() as u64;
         let page = DeadPage { rows, next: None, count, bytes: 0, dropped: 0 };
-        let (node, op) = (NodeId::new(1), Op::new(op));
+        let node = NodeId::new(1);
+        let op = Op::new(op);
         self.see(&Observed::ToldOfTheDead { node, group: GROUP, op, page: &page })
     }
 

@@ -80,7 +80,8 @@ where
         return NoReturn::Always;
     }
     // Invariant: some fork from `open` passes, and none from `closed` does.
-    let (mut open, mut closed) = (0, report.steps);
+    let mut open = 0;
+    let mut closed = report.steps;
     while open + 1 < closed {
         if Instant::now() >= until {
             return NoReturn::Between(open, closed);

@@ -214,7 +214,8 @@ impl Oracle for Narrator {
             Observed::Epoch { node, group, membership, .. } => {
                 let ids =
                     |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-                let (voters, learners) = (ids(&membership.voters), ids(&membership.learners));
+                let voters = ids(&membership.voters);
+                let learners = ids(&membership.learners);
                 let learners =
                     if learners.is_empty() { String::new() } else { format!(", learners {learners}") };
                 let what = format!(

@@ -52,11 +52,14 @@ pub(super) struct Recorder(Arc<Mutex<Record>>);
 impl Recorder {
     /// Creates a recorder for `config` that skips the first `steps_to_skip` node steps.
     pub(super) fn new(config: &Setup, steps_to_skip: u64, words: Words) -> Self {
-        let (nodes, clients) = (config.nodes.clone(), config.client_ids());
-        let (tape, bands) = (Tape::default(), Bands::default());
+        let nodes = config.nodes.clone();
+        let clients = config.client_ids();
+        let tape = Tape::default();
+        let bands = Bands::default();
         let known = SortedMap::new();
         let disk_ops = SortedMap::new();
-        let (versions, stepping) = (HashMap::new(), None);
+        let versions = HashMap::new();
+        let stepping = None;
         let record =
             Record { nodes, clients, tape, bands, steps_to_skip, known, disk_ops, versions, stepping, words };
         Self(Arc::new(Mutex::new(record)))
@@ -70,7 +73,8 @@ impl Recorder {
 
 impl Oracle for Recorder {
     fn observe(&mut self, at: WorldTime, seen: &Observed<'_>, _found: &mut Vec<Violation>) {
-        let (at, mut record) = (at.as_nanos(), self.record());
+        let at = at.as_nanos();
+        let mut record = self.record();
         if record.steps_to_skip > 0 { record.skip(at, seen) } else { record.see(at, seen) }
     }
 

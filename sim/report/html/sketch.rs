@@ -47,8 +47,9 @@ impl ClusterSketch {
     pub(crate) fn new(nodes: Vec<NodeId>) -> Self {
         // The recorder reads only the nodes and the clients of a configuration.
         let config = Setup { nodes, ..Setup::default() };
-        let (recorder, replicas, waiting) =
-            (Recorder::new(&config, 0, Words::none()), SortedMap::new(), SortedMap::new());
+        let recorder = Recorder::new(&config, 0, Words::none());
+        let replicas = SortedMap::new();
+        let waiting = SortedMap::new();
         Self { is_skipping: false, recorder, replicas, has_node_steps: false, waiting }
     }
 

@@ -79,7 +79,8 @@ fn the_page_of_a_long_run_has_its_last_steps_and_all_earlier_roles() {
         let (report, picture) = watch_last(&simulation, config.clone(), steps_max);
         facts_of(&picture.page("a run", "", &report, None))
     };
-    let (whole, end) = (page(u64::MAX), page(500));
+    let whole = page(u64::MAX);
+    let end = page(500);
     assert_eq!((&whole["left_out"], &whole["steps"]), (&0.into(), &end["steps"]));
     assert_eq!(end["left_out"].as_u64().expect("a number") + 500, end["steps"].as_u64().expect("a number"));
     assert!((500..1000).contains(&count(&end, "step_at")), "{}", count(&end, "step_at"));

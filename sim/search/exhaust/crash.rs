@@ -87,7 +87,8 @@ impl DiskOutcomes {
     /// Returns combination `number`, from 0: each node's index and disk, and one fingerprint of
     /// them all.
     pub(super) fn disks(&self, number: u64) -> (Vec<(usize, DiskImage)>, u128) {
-        let (mut rest, mut sum) = (number, 0_u128);
+        let mut rest = number;
+        let mut sum = 0_u128;
         let mut disk = |(place, left, durable): &(usize, Leftovers, u128)| {
             let disk = left.disk(rest % left.count());
             rest /= left.count();

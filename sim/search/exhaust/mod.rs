@@ -95,7 +95,8 @@ where
     W: Workload<A>,
     Simulation<A, W>: Sync,
 {
-    let (is_over, seen) = (AtomicBool::new(false), Mutex::default());
+    let is_over = AtomicBool::new(false);
+    let seen = Mutex::default();
     // Each thread runs the whole base run, and explores the states that it reaches first.
     let work = || {
         let mut explorer =

@@ -53,7 +53,8 @@ impl Trial<'_> {
         words: &[&str],
         until: Instant,
     ) -> Result<SearchResult, Ended> {
-        let (out, log) = (self.tree.work().join("directed.jsonl"), self.tree.work().join("directed.log"));
+        let out = self.tree.work().join("directed.jsonl");
+        let log = self.tree.work().join("directed.log");
         let file = |path: &Path| {
             File::create(path).map_err(|error| Ended::Failed(format!("{}: {error}", path.display())))
         };

@@ -86,7 +86,8 @@ impl Trial<'_> {
         until: Instant,
     ) -> Result<bool, Ended> {
         let Some(less) = without(config, fault) else { return Ok(false) };
-        let (file, out) = (self.tree.work().join("without.toml"), self.tree.work().join("replay.log"));
+        let file = self.tree.work().join("without.toml");
+        let out = self.tree.work().join("replay.log");
         let failed = |error| Ended::Failed(format!("{}: {error}", self.tree.work().display()));
         let name = format!("seed {} without {fault}", config.seed);
         fs::write(&file, scenario::text_of_run(&name, &less)).map_err(failed)?;

@@ -51,7 +51,8 @@ impl Functions {
                     self.between.append(&mut item);
                     match kind {
                         Some(kind) => {
-                            let (place, text) = (group.span().byte_range(), group.to_string());
+                            let place = group.span().byte_range();
+                            let text = group.to_string();
                             self.bodies.push(Body { place, text, kind });
                         }
                         None => self.read(group.stream()),

@@ -180,7 +180,9 @@ impl Mutant {
             places.push((at, edit));
         }
         places.order_by_key(|(at, _)| *at);
-        let (source, mut result, mut end) = (text.unwrap_or_default(), String::new(), 0);
+        let source = text.unwrap_or_default();
+        let mut result = String::new();
+        let mut end = 0;
         for (at, edit) in places {
             if at < end {
                 let what = format!("the text to find overlaps that of another edit of {file}");

@@ -52,7 +52,8 @@ impl Score {
         let seconds = |ms: u64| format!("{:.1}", ms as f64 / 1e3);
         let Verdict { name, seeds, build_ms, swarm_ms, fault, .. } = verdict;
         let seeds = if *seeds == 0 { "-".to_owned() } else { seeds.to_string() };
-        let (build, swarm) = (seconds(*build_ms), seconds(*swarm_ms));
+        let build = seconds(*build_ms);
+        let swarm = seconds(*swarm_ms);
         let shrunk = match &verdict.smallest {
             Smallest::NotAsked => String::new(),
             Smallest::Run(run) => describe(run),

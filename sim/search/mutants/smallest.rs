@@ -31,7 +31,8 @@ impl Shrinking<'_> {
         finding: &Finding,
         stop: &AtomicBool,
     ) -> Result<Smallest, Ended> {
-        let (scenario, out) = (self.dir.join(format!("{name}.toml")), tree.work().join("shrink.log"));
+        let scenario = self.dir.join(format!("{name}.toml"));
+        let out = tree.work().join("shrink.log");
         let failed = |error| Ended::Failed(format!("{}: {error}", out.display()));
         let mut command = program.command();
         command.args(["--json", "shrink", &finding.seed.to_string(), "--out"]).arg(scenario);

@@ -69,7 +69,8 @@ impl Tree {
             }
             Err(TryLockError::Error(error)) => return Err(describe(&lock_path)(error)),
         }
-        let (files, there) = (files_below(root)?, files_below(&copy)?);
+        let files = files_below(root)?;
+        let there = files_below(&copy)?;
         for path in there.keys().filter(|path| !files.contains_key(*path)) {
             fs::remove_file(copy.join(path)).map_err(describe(path))?;
         }
@@ -151,7 +152,8 @@ impl Tree {
     }
 
     fn build_copy(&self, profile: &str, stop: &AtomicBool) -> Result<Result<PathBuf, String>, Ended> {
-        let (target, log) = (self.work.join("target"), self.work.join("build.log"));
+        let target = self.work.join("target");
+        let log = self.work.join("build.log");
         self.drop_half_built(&target)?;
         let errors = File::create(&log).map_err(failed(&log))?;
         let half_built = self.work.join(HALF_BUILT);
@@ -208,7 +210,8 @@ fn files_below(root: &Path) -> Result<Files, String> {
         let refuse = |error: io::Error| format!("{}: {error}", here.display());
         for entry in fs::read_dir(&here).map_err(refuse)? {
             let entry = entry.map_err(refuse)?;
-            let (name, mut kind) = (entry.file_name(), entry.file_type().map_err(refuse)?);
+            let name = entry.file_name();
+            let mut kind = entry.file_type().map_err(refuse)?;
             let path = folder.join(&name);
             let is_link = kind.is_symlink();
             // Links below a linked folder are not followed, which rules out cycles.
@@ -252,7 +255,8 @@ mod tests {
 
     #[test]
     fn links_inside_the_tree_are_copied_as_their_content_and_others_are_skipped() {
-        let (root, work) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+        let root = tempfile::tempdir().expect("a folder");
+        let work = tempfile::tempdir().expect("a folder");
         for file in ["LICENSE", "proto/a.proto", "wire/lib.rs", "target/built"] {
             super::write(root.path(), file.as_ref(), file.as_bytes()).expect("a file");
         }
@@ -278,7 +282,8 @@ mod tests {
 
     #[test]
     fn the_output_of_a_killed_build_is_removed() {
-        let (root, work) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+        let root = tempfile::tempdir().expect("a folder");
+        let work = tempfile::tempdir().expect("a folder");
         let tree = Tree::copy(root.path(), work.path()).expect("a copy");
         let target = work.path().join("target");
         let object = target.join(Profile::Repeated.name()).join("object");
@@ -292,7 +297,8 @@ mod tests {
 
     #[test]
     fn the_copy_is_the_tree_and_a_file_that_did_not_change_keeps_its_time() {
-        let (root, work) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+        let root = tempfile::tempdir().expect("a folder");
+        let work = tempfile::tempdir().expect("a folder");
         for (file, text) in [("a.rs", "a"), ("src/b.rs", "b"), ("target/c", "c"), (".git/d", "d")] {
             super::write(root.path(), file.as_ref(), text.as_bytes()).expect("a file");
         }

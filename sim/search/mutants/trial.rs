@@ -97,7 +97,8 @@ impl Trial<'_> {
                 return Ok(verdict(outcome, 0, [build_ms, 0]));
             }
         };
-        let (began, seeds) = (Instant::now(), mutant.seeds.unwrap_or(self.budget.seeds));
+        let began = Instant::now();
+        let seeds = mutant.seeds.unwrap_or(self.budget.seeds);
         let until = began + self.budget.time;
         let progress = |runs| tell(format!("{}: {runs} seeds", mutant.name));
         let swarm = |scenario: Option<&str>| self.hunt(&program, scenario, (1, seeds), until, &progress);
@@ -152,7 +153,8 @@ impl Trial<'_> {
         until: Instant,
         tell: &dyn Fn(u64),
     ) -> Result<SearchResult, Ended> {
-        let (count, log) = (last - first + 1, self.tree.work().join("swarm.log"));
+        let count = last - first + 1;
+        let log = self.tree.work().join("swarm.log");
         let errors =
             File::create(&log).map_err(|error| Ended::Failed(format!("{}: {error}", log.display())))?;
         let mut command = program.command();
@@ -288,12 +290,14 @@ pub(super) mod tests {
         seeds: (u64, u64),
         time: Duration,
     ) -> Result<SearchResult, Ended> {
-        let (root, work) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+        let root = tempfile::tempdir().expect("a folder");
+        let work = tempfile::tempdir().expect("a folder");
         let tree = Tree::copy(root.path(), work.path()).unwrap_or_else(|error| panic!("{error}"));
         let program: PathBuf = root.path().join("program");
         fs::write(&program, format!("#!/bin/sh\n{script}\n")).expect("a file");
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("a program");
-        let (stop, budget) = (AtomicBool::new(false), Budget { seeds: 1, time });
+        let stop = AtomicBool::new(false);
+        let budget = Budget { seeds: 1, time };
         Trial { tree: &tree, budget, exhaust: false, shrink: None, stop: &stop }.hunt(
             &Program { path: program, chosen: None, consensus: None },
             scenario,

@@ -37,7 +37,9 @@ fn simpler(config: &Setup, what: &FaultKind) -> Vec<FaultKind> {
             tries
         }
         FaultKind::CrashAtDiskOp { node, down_ns, nth, aim } => {
-            let (node, down_ns, aim) = (*node, *down_ns, *aim);
+            let node = *node;
+            let down_ns = *down_ns;
+            let aim = *aim;
             let mut tries = vec![FaultKind::Crash { node, down_ns }];
             let sooner = |nth| FaultKind::CrashAtDiskOp { node, nth, aim, down_ns };
             tries.extend((1..*nth).take(FIRST_OPS).map(sooner));
@@ -94,7 +96,8 @@ fn on_fewer_links(what: &FaultKind) -> Vec<FaultKind> {
 fn shorter(what: &FaultKind) -> Vec<FaultKind> {
     let mut own = what.clone();
     if let FaultKind::ClockJump { node, by_ns } = what {
-        let (node, sign) = (*node, by_ns.signum());
+        let node = *node;
+        let sign = by_ns.signum();
         let below = spans_below(by_ns.unsigned_abs());
         return below.map(|ns| FaultKind::ClockJump { node, by_ns: sign * ns as i64 }).collect();
     }

@@ -30,7 +30,8 @@ pub struct News<'a> {
 impl<'a> News<'a> {
     /// Compares `merged` with `known`.
     pub fn new(merged: &'a Merged, known: &'a Known) -> Self {
-        let (mut fresh, mut old) = (Vec::new(), Vec::new());
+        let mut fresh = Vec::new();
+        let mut old = Vec::new();
         for (key, failures) in merged.summary.verdicts.causes() {
             match known.failure(key) {
                 Some(of) => old.push((key, failures, of)),

@@ -163,7 +163,8 @@ impl Record {
 
     /// Returns the key that groups failures of one bug, or `None` if the run passed.
     pub fn key(&self) -> Option<CauseKey> {
-        let (kind, site) = (self.kind.clone()?, self.site.clone()?);
+        let kind = self.kind.clone()?;
+        let site = self.site.clone()?;
         Some(CauseKey { exit: self.exit, kind, site })
     }
 

@@ -219,7 +219,8 @@ impl Summary {
         fmt::from_fn(|f| {
             let Tally { committed, crashes, view_changes, faults, .. } = &self.tally;
             let steps = plural(self.steps.iter().sum::<u64>(), "step");
-            let (seconds, operations) = (self.simulated_secs(), plural(committed, "committed operation"));
+            let seconds = self.simulated_secs();
+            let operations = plural(committed, "committed operation");
             writeln!(f, "simulated: {seconds:.0} s, {steps}, {operations}")?;
             let faults: u64 = faults.values().sum();
             writeln!(f, "faults injected: {faults}, crashes: {crashes}, view changes: {view_changes}")?;
@@ -231,7 +232,8 @@ impl Summary {
                 return write!(f, "{}", self.verdicts);
             }
             writeln!(f, "; in the fewest seeds:{}", self.listed_shares(SHARES_SHOWN))?;
-            let (all, never) = (AnyMark::all().len(), self.marks.unreached().count());
+            let all = AnyMark::all().len();
+            let never = self.marks.unreached().count();
             writeln!(f, "marks: {} of {all} reached (--verbose prints the details)", all - never)?;
             write!(f, "{}", self.verdicts)
         })

@@ -158,7 +158,8 @@ impl<M: Model> Shrink<'_, M> {
         }
         let mut parent: BTreeMap<u32, u32> = BTreeMap::new();
         for [one, other] in kept.iter().filter_map(tied) {
-            let (one, other) = (root(&parent, one), root(&parent, other));
+            let one = root(&parent, one);
+            let other = root(&parent, other);
             parent.insert(one.max(other), one.min(other));
         }
         let mut families: BTreeMap<u32, Vec<usize>> = BTreeMap::new();

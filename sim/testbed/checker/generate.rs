@@ -43,7 +43,8 @@ pub fn history(recipe: &Recipe, seed: u64) -> Result<History, HistoryError> {
     for process in 0..processes {
         agenda.insert((draw.below(100), process), Step::Ask);
     }
-    let (mut asked, mut wronged) = (0, !recipe.wrong);
+    let mut asked = 0;
+    let mut wronged = !recipe.wrong;
     while let Some(((now, process), step)) = agenda.pop_first() {
         let key = process % recipe.keys;
         let object = &mut objects[key as usize];
@@ -132,7 +133,8 @@ impl Object {
                 match pick {
                     0..4 => ("read", Value::Null),
                     _ => {
-                        let (from, apart) = (draw.below(accounts), draw.between(1, accounts - 1));
+                        let from = draw.below(accounts);
+                        let apart = draw.between(1, accounts - 1);
                         let amount = draw.between(1, recipe.values.unwrap_or(BALANCE / 4));
                         let of = |account: u64| Value::Int((account % accounts) as i64);
                         ("transfer", Value::List(vec![of(from), of(from + apart), Value::Int(amount as i64)]))

@@ -227,7 +227,9 @@ impl History {
     /// If the process has no operation in progress.
     pub fn refuse(&mut self, process: u64, error: &str) -> Result<(), HistoryError> {
         let f = self.open.get(&process).map(|open| self.operations[*open].f.clone()).unwrap_or_default();
-        let (key, value, error) = (Value::Null, Value::Null, Some(error.to_owned()));
+        let key = Value::Null;
+        let value = Value::Null;
+        let error = Some(error.to_owned());
         self.push(Event { process, kind: EventKind::Fail, f, key, value, time: None, index: None, error })
     }
 

@@ -157,7 +157,8 @@ fn by_key<M: Model>(
                 let operations = evidence.operations.into_iter().map(|index| indexes[index]).collect();
                 let states =
                     evidence.states.into_iter().map(|state| state.named(|number| values.name(number)));
-                let (failed, states) = (indexes[evidence.failed], states.collect());
+                let failed = indexes[evidence.failed];
+                let states = states.collect();
                 let evidence = Evidence { operations, failed, states, ..evidence };
                 return Ok(Verdict::Violation(Violation { key: key.clone(), evidence }));
             }
@@ -258,7 +259,8 @@ fn register(operation: &Operation, values: &mut Numbers) -> ReadOp<RegisterOp> {
         ("write", _) => Ok(Some(RegisterOp::Write(values.of(&operation.value)))),
         ("cas", end) => {
             let [from, to] = pair(Part::Asked, &operation.value, "cas [from, to]")?;
-            let (from, to) = (values.of(from), values.of(to));
+            let from = values.of(from);
+            let to = values.of(to);
             Ok(match end {
                 End::Fail { error, .. } if error.as_deref() == Some("mismatch") => {
                     Some(RegisterOp::Differs(from))

@@ -173,7 +173,8 @@ fn registers_agree(least: u64, most: u64) {
                 (write, write)
             }
             _ => {
-                let (from, to) = (value(prng), value(prng));
+                let from = value(prng);
+                let to = value(prng);
                 let swap = RegisterOp::swap(from, to);
                 let told = match (from == *state, prng.below(2)) {
                     (true, _) => swap,

@@ -82,7 +82,9 @@ struct Painter {
 
 impl Painter {
     fn draw(&mut self, index: usize, step: &Step) {
-        let (at, text, lane) = (step.at_ns, step.headline(), step.node.saturating_sub(1) as u32);
+        let at = step.at_ns;
+        let text = step.headline();
+        let lane = step.node.saturating_sub(1) as u32;
         match &step.event {
             Event::Fault(_) | Event::Healed => return,
             Event::Asks { id, .. } => return self.ask(at, *id, &text),
@@ -118,7 +120,8 @@ impl Painter {
     }
 
     fn draw_outputs(&mut self, index: usize, step: &Step, lane: u32) {
-        let (at, mut heard) = (step.at_ns, Vec::new());
+        let at = step.at_ns;
+        let mut heard = Vec::new();
         for (place, output) in step.outputs.iter().enumerate() {
             self.sketch.line(&output.to_string());
             match output {

@@ -102,7 +102,8 @@ impl Report {
     /// Fails this run if `again`, a second run of its scenario, differs from it.
     pub(super) fn compared_with(mut self, again: &Self) -> Self {
         let same = self.steps.iter().zip(&again.steps).take_while(|(one, other)| one == other).count();
-        let (one, other) = (self.steps.get(same), again.steps.get(same));
+        let one = self.steps.get(same);
+        let other = again.steps.get(same);
         let payloads = one.zip(other).and_then(|(one, other)| differing_payloads(one, other));
         let (at_ns, what) = match one.or(other) {
             Some(step) => {
@@ -149,7 +150,9 @@ fn payloads_of(step: &Step) -> impl Iterator<Item = &[u8]> {
 
 impl Failure {
     pub(super) fn new(kind: &'static str, exit: u8, at_ns: u64, what: String) -> Self {
-        let (at, site, diagram) = (Duration::from_nanos(at_ns), String::new(), String::new());
+        let at = Duration::from_nanos(at_ns);
+        let site = String::new();
+        let diagram = String::new();
         Self { kind, exit, at, node: None, what, promise: None, site, requests: Vec::new(), diagram }
     }
 

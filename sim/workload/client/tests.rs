@@ -28,7 +28,8 @@ struct Play {
 impl Play {
     fn new() -> Self {
         let voters = (1..=3).map(NodeId::new).collect();
-        let (cluster, group) = (ClusterId::new(1), GroupId::new(1));
+        let cluster = ClusterId::new(1);
+        let group = GroupId::new(1);
         let init =
             GroupInit { cluster, group, kind: "register".to_owned(), voters, sessions_max: 4, archive: None };
         let session = Session::new(1, (0, &init), init.voters.clone(), &MODEL, Randomness::new(1, 0));
@@ -44,7 +45,8 @@ impl Play {
     }
 
     fn hear(&mut self, at: WorldTime, from: NodeId, number: u64, answer: Answer) {
-        let (group, client) = (self.init.group, self.session.id());
+        let group = self.init.group;
+        let client = self.session.id();
         let reply = Reply { group, client, number: RequestNumber::new(number), answer };
         self.session.hear(at, &MODEL, from, reply, &mut self.notes);
     }
@@ -107,7 +109,8 @@ fn a_hint_is_followed_at_once() {
 fn a_timed_out_request_is_abandoned_under_its_process_id() {
     let mut play = Play::new();
     play.register();
-    let (name, process) = (play.session.id(), play.session.process());
+    let name = play.session.id();
+    let process = play.session.process();
     for _ in 0..64 {
         if play.notes.iter().any(|note| matches!(note, Note::Abandoned { operation: 2 })) {
             assert_ne!(play.session.id(), name);

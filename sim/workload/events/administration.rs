@@ -54,7 +54,9 @@ impl EventClients {
 
     /// Removes old events by position, or sometimes by age or size.
     pub(super) fn retain(&self, topic: PartitionName, draw: &mut Draw) -> EventsCommand {
-        let (mut age, mut bytes, mut below) = (None, None, None);
+        let mut age = None;
+        let mut bytes = None;
+        let mut below = None;
         match if self.unusual_ppm > 0 { draw.below(3) } else { 0 } {
             0 => below = Some(draw.below(200)),
             1 => age = Some(Nanos::from_millis(draw.below(10_000))),

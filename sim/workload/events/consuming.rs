@@ -14,7 +14,8 @@ use crate::workload::member::{BATCH_MAX, is_chosen};
 
 impl EventClients {
     pub(super) fn settle(&mut self, group: GroupId, member: MemberId, draw: &mut Draw) -> EventsCommand {
-        let (topic, consumers) = (topic_of(member), group_of(member));
+        let topic = topic_of(member);
+        let consumers = group_of(member);
         let others = self.members.iter().filter(|((of, other), _)| *of == group && *other != member);
         let others = others.filter(|((_, other), _)| {
             (topic_of(*other), group_of(*other)) == (topic.clone(), consumers.clone())
@@ -92,20 +93,24 @@ impl EventClients {
         (member, credits): (MemberId, u32),
         draw: &mut Draw,
     ) -> EventsCommand {
-        let (group, options) = (group_of(member), self.options(partition, member, draw));
+        let group = group_of(member);
+        let options = self.options(partition, member, draw);
         // The shortest valid lease is 100 ms.
         let lease_ms =
             if self.is_unusual(draw) { *draw.pick(&[99, 100, 500]) } else { draw.between(1000, 5000) };
         let lease = Nanos::from_millis(lease_ms);
-        let (topic, insists) = (topic_of(member), draw.coin());
+        let topic = topic_of(member);
+        let insists = draw.coin();
         EventsCommand::Attach { topic, group, options, insists, member, credits, lease, worker: None }
     }
 
     pub(super) fn claim(&self, partition: GroupId, member: MemberId, draw: &mut Draw) -> EventsCommand {
-        let (group, options) = (group_of(member), self.options(partition, member, draw));
-        let (count, lease) =
-            (draw.between(1, u64::from(self.limits.credits)) as u32, Nanos::from_millis(5000));
-        let (topic, insists) = (topic_of(member), draw.coin());
+        let group = group_of(member);
+        let options = self.options(partition, member, draw);
+        let count = draw.between(1, u64::from(self.limits.credits)) as u32;
+        let lease = Nanos::from_millis(5000);
+        let topic = topic_of(member);
+        let insists = draw.coin();
         EventsCommand::Claim { topic, group, options, insists, member, count, lease, worker: None }
     }
 

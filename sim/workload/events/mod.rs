@@ -92,7 +92,8 @@ impl EventClients {
             self.administer(group, draw)
         } else if falls_on(model.leave_ppm) {
             let begun = self.members.get(&(group, member)).and_then(|known| known.begun(draw));
-            let (topic, consumers) = (topic_of(member), group_of(member));
+            let topic = topic_of(member);
+            let consumers = group_of(member);
             EventsCommand::Detach { topic, group: consumers, member, begun: begun.unwrap_or_default() }
         } else if falls_on(RECUR_PPM) {
             self.recur(group, topic, draw)
@@ -141,7 +142,8 @@ impl EventClients {
                     return EventsQuery::Topics;
                 }
                 let member = *draw.pick(&known);
-                let (topic, group) = (topic_of(member), group_of(member));
+                let topic = topic_of(member);
+                let group = group_of(member);
                 EventsQuery::Deliveries { topic, group, member, after: GrantId::default() }
             }
         }

@@ -122,7 +122,8 @@ impl EventClients {
 
     /// Creates, extends, pauses or deletes a recurring schedule.
     pub(super) fn recur(&mut self, group: GroupId, topic: PartitionName, draw: &mut Draw) -> EventsCommand {
-        let (schedule, known) = (RECURRING.to_owned(), self.recurring.get(&(group, topic.clone())).copied());
+        let schedule = RECURRING.to_owned();
+        let known = self.recurring.get(&(group, topic.clone())).copied();
         let Some((revision, after_ms)) = known.filter(|_| draw.below(10) > 0) else {
             let event = self.new_event(group, draw);
             return EventsCommand::Recur {
@@ -151,8 +152,8 @@ impl EventClients {
                         allow_duplicate: false,
                     }
                 };
-                let (events, until_ms) =
-                    ((1..=count).map(occurrence).collect(), after_ms + count.max(1) * step);
+                let events = (1..=count).map(occurrence).collect();
+                let until_ms = after_ms + count.max(1) * step;
                 EventsCommand::Occur { topic, schedule, revision, after_ms, until_ms, events }
             }
         }

@@ -28,14 +28,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn start_outage_at_random(&mut self, elapsed_ns: u64) {
         let mut draw = self.broker_draw();
         let (Some(brokers), Some(setup)) = (&mut self.brokers, &self.config.broker) else { return };
-        let (left_ns, every_ns) =
-            (self.config.faults_ns.saturating_sub(self.now.as_nanos()), setup.outage_every_ns);
+        let left_ns = self.config.faults_ns.saturating_sub(self.now.as_nanos());
+        let every_ns = setup.outage_every_ns;
         let is_free = brokers.outage.is_none_or(|outage| outage.until <= self.now);
         if self.stage != Stage::Faults || !is_free || every_ns == 0 || draw.below(every_ns) >= elapsed_ns {
             return;
         }
-        let (group, for_ns) =
-            (*draw.pick(&setup.groups), draw.between(500 * MILLISECOND, 12 * SECOND).min(left_ns));
+        let group = *draw.pick(&setup.groups);
+        let for_ns = draw.between(500 * MILLISECOND, 12 * SECOND).min(left_ns);
         let outage = Outage { group, until: self.now.after(for_ns), executes: draw.coin() };
         brokers.outage = Some(outage);
         let words = [group.get().into(), for_ns];

@@ -53,11 +53,13 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Tells the oracles of the replicas that a node's manifest has gained or lost.
     pub(in crate::world) fn note_stored_groups(&mut self, index: usize) {
         let Some(Brokers { placed: Some(placed), users, .. }) = &mut self.brokers else { return };
-        let (machine, findings) = (&mut self.machines[index], &mut users.history.findings);
+        let machine = &mut self.machines[index];
+        let findings = &mut users.history.findings;
         let Some(process) = machine.process.as_mut().filter(|of| of.status.phase == Phase::Running) else {
             return;
         };
-        let (node, version) = (machine.node, process.node.assignment_version());
+        let node = machine.node;
+        let version = process.node.assignment_version();
         if process.assignment.is_none_or(|(known, _)| known != version) {
             let before = std::mem::replace(&mut machine.stored, process.node.stored_groups());
             process.assignment = Some((version, machine.stored.len()));

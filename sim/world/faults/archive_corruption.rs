@@ -41,7 +41,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         files.order_by_key(|(group, number, _)| (std::cmp::Reverse(*number), *group));
         let eligible = |(group, number, _): &&(GroupId, u64, Bytes)| self.may_lose(node, (*group, *number));
-        let (mut chosen, mut count) = (None, 0);
+        let mut chosen = None;
+        let mut count = 0;
         for chunk in files.iter().filter(eligible).take(usize::try_from(nth).unwrap_or(usize::MAX)) {
             (chosen, count) = (Some(chunk), count + 1);
         }
@@ -54,8 +55,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         };
         let stray = files.iter().find(|(_, _, other)| *other != data).map(|(_, _, other)| other.clone());
         let mut draw = self.randomness.draw(Purpose::Rot, node.get(), &[self.now.as_nanos(), nth, 3]);
-        let (name, file) = (TargetName::Chunk(group, number), FileId::Archive { group, number });
-        let (used_bytes, stray) = (without_zeros(&data).len(), stray.unwrap_or_default());
+        let name = TargetName::Chunk(group, number);
+        let file = FileId::Archive { group, number };
+        let used_bytes = without_zeros(&data).len();
+        let stray = stray.unwrap_or_default();
         let chunk = Target { name, file, offset: 0, data, used_bytes, stray };
         self.corrupt(node, &chunk, how, Spot::drawn(how, used_bytes, &mut draw));
         if count == nth {

@@ -31,7 +31,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if !self.config.close_on_kill {
             return;
         }
-        let (node, delay_ns) = (self.nodes[index], self.config.net.delay_ns);
+        let node = self.nodes[index];
+        let delay_ns = self.config.net.delay_ns;
         let closed_at = self.now.after(delay_ns);
         self.machines[index].closed_at = Some(closed_at);
         for peer in (0..self.machines.len()).filter(|peer| *peer != index) {
@@ -58,7 +59,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Resets one or all connections of a node. Both ends see the close, and messages are lost until they
     /// have reconnected.
     pub(in crate::world) fn reset_connections(&mut self) {
-        let (nodes, mut draw) = (Arc::clone(&self.nodes), self.connection_draw([0, 1]));
+        let nodes = Arc::clone(&self.nodes);
+        let mut draw = self.connection_draw([0, 1]);
         let index = draw.below(nodes.len() as u64) as usize;
         let mut peers: Vec<usize> = (0..nodes.len()).filter(|peer| *peer != index).collect();
         if !peers.is_empty() && draw.coin() {
@@ -82,9 +84,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Tells a process that its connection to `from` has closed. A paused one learns it after it resumes.
     pub(in crate::world) fn close_arrives(&mut self, from: usize, to: usize, boot: u64) {
-        let (peer, machine) = (self.nodes[from], &mut self.machines[to]);
-        let (node, now, is_paused) =
-            (machine.node, machine.clock.now(self.now).monotonic, machine.is_paused());
+        let peer = self.nodes[from];
+        let machine = &mut self.machines[to];
+        let node = machine.node;
+        let now = machine.clock.now(self.now).monotonic;
+        let is_paused = machine.is_paused();
         let Some(process) = machine.process.as_mut().filter(|_| machine.boot == boot) else { return };
         if is_paused {
             return self.put_close(self.now.after(PAUSED_RETRY_NS), from, to);

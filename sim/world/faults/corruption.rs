@@ -188,7 +188,8 @@ impl Target {
         Spot { at, with }: Spot,
         before: Option<&DiskImage>,
     ) -> (Range<usize>, Option<Vec<u8>>) {
-        let (data, place) = (&self.data, at..at + how.piece_bytes());
+        let data = &self.data;
+        let place = at..at + how.piece_bytes();
         match how {
             Damage::Bit => (place, Some(vec![data[at] ^ with])),
             Damage::Sector | Damage::Block => {
@@ -337,7 +338,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if !self.losses.lost.is_empty() {
             return Injection::Skipped(NO_CORRUPTION_AFTER_DISK_LOSS.to_owned());
         }
-        let (machine, beyond) = (self.machine(node), self.config.beyond_budget);
+        let machine = self.machine(node);
+        let beyond = self.config.beyond_budget;
         let whole: OnceCell<SortedMap<NodeId, SortedSet<Hash>>> = OnceCell::new();
         let is_entry_expendable = |group: GroupId, entry: &EntryRecord| {
             if self.has_corrupt_chunk_elsewhere(node, group) {
@@ -450,7 +452,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Corrupts a copy of the manifest of `node`, unless too few copies of that version would
     /// remain.
     pub(in crate::world) fn rot_manifest(&mut self, node: NodeId, copy: u64, how: Damage) -> Injection {
-        let (copy, machine) = (copy - 1, self.machine(node));
+        let copy = copy - 1;
+        let machine = self.machine(node);
         let area = copy / COPIES * COPIES;
         let gone = machine.corrupt_copies.range(area..area + COPIES).filter(|other| **other != copy).count();
         if gone >= COPIES_SPARE && !self.config.beyond_budget {
@@ -474,8 +477,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 /// Returns copy `copy` of the manifest, counted from 0, unless it is blank.
 pub(in crate::world) fn copy_of_manifest(disk: &DiskImage, copy: u64) -> Option<Target> {
     let read = |copy: u64| disk.read(FileId::Manifest, copy * COPY_BYTES, COPY_BYTES as usize);
-    let (data, stray) = (read(copy)?, read((copy + COPIES) % (2 * COPIES)).unwrap_or_default());
-    let (name, offset, used_bytes) = (TargetName::Copy(copy), copy * COPY_BYTES, without_zeros(&data).len());
+    let data = read(copy)?;
+    let stray = read((copy + COPIES) % (2 * COPIES)).unwrap_or_default();
+    let name = TargetName::Copy(copy);
+    let offset = copy * COPY_BYTES;
+    let used_bytes = without_zeros(&data).len();
     let target = Target { name, file: FileId::Manifest, offset, data, used_bytes, stray };
     (used_bytes > 0).then_some(target)
 }
@@ -518,7 +524,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let stray =
             all.iter().find(|(_, data)| !is_it(data)).map(|(_, data)| data.clone()).unwrap_or_default();
         for (file, data) in all.into_iter().filter(|(_, data)| is_it(data)) {
-            let (name, used_bytes) = (TargetName::Snapshot(group, op), without_zeros(&data).len());
+            let name = TargetName::Snapshot(group, op);
+            let used_bytes = without_zeros(&data).len();
             let snapshot = Target { name, file, offset: 0, data, used_bytes, stray: stray.clone() };
             self.corrupt(node, &snapshot, how, Spot::drawn(how, snapshot.used_bytes, &mut draw));
         }
@@ -549,7 +556,8 @@ mod tests {
     fn every_quorum_keeps_an_intact_copy() {
         for size in 1..=7_u64 {
             let voters: Vec<NodeId> = (1..=size).map(NodeId::new).collect();
-            let (cluster, group) = (ClusterId::new(1), GroupId::new(4));
+            let cluster = ClusterId::new(1);
+            let group = GroupId::new(4);
             let kind = "register".to_owned();
             let init =
                 GroupInit { cluster, group, kind, voters: voters.clone(), sessions_max: 1, archive: None };

@@ -65,7 +65,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Saves the current disk image of `node` for a later rollback.
     pub(in crate::world) fn keep_image(&mut self, fault: usize, node: NodeId) {
         let machine = self.machine(node);
-        let (disk, corrupt_copies) = (machine.disk.durable().clone(), machine.corrupt_copies.clone());
+        let disk = machine.disk.durable().clone();
+        let corrupt_copies = machine.corrupt_copies.clone();
         self.losses.images.insert(fault, Image { disk, corrupt_copies });
     }
 
@@ -132,7 +133,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         if self.is_lost(node) {
             return Some("this disk was already lost, so it is not wiped or rolled back again".to_owned());
         }
-        let (lost, most) = (self.losses.lost.len(), self.config.disks_lost_max);
+        let lost = self.losses.lost.len();
+        let most = self.config.disks_lost_max;
         if lost as u64 >= u64::from(most) {
             let were = if lost == 1 { "disk was" } else { "disks were" };
             return Some(format!(

@@ -194,7 +194,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     fn strike(&mut self, fault: usize, node: NodeId, group: GroupId) {
         let what = self.config.plan[fault].what.clone();
         let FaultKind::Aimed { strike, for_ns, .. } = what else { return };
-        let (machine, until) = (self.machine_of(node), self.now.after(for_ns));
+        let machine = self.machine_of(node);
+        let until = self.now.after(for_ns);
         if !self.is_before_healing() || self.machines[machine].process.is_none() {
             return self.tally.spare(what.word());
         }

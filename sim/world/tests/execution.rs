@@ -181,7 +181,8 @@ fn a_panic_halts_every_replica_of_its_group_and_no_other_group() {
         world.machines.iter().filter_map(node).collect()
     };
     world.run_until(WorldTime::from_nanos(30 * SECOND));
-    let (halted, others) = (shown(&world, 1), shown(&world, 2));
+    let halted = shown(&world, 1);
+    let others = shown(&world, 2);
     world.run_until(WorldTime::from_nanos(40 * SECOND));
     assert_eq!(world.failure(), None);
     assert!(halted.len() == 3 && halted[0].halted.is_some(), "{halted:?}");

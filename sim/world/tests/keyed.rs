@@ -100,7 +100,8 @@ fn of_the_odd_half(config: &Setup) -> Vec<Fault> {
 /// Checks that the difference between `config` and `without` affects the odd half and not the even
 /// half.
 fn concerns_one_half(config: &Setup, without: &Setup, what: &str) -> Result<(), TestCaseError> {
-    let (before, after) = (parts(config), parts(without));
+    let before = parts(config);
+    let after = parts(without);
     prop_assert_eq!(disturbed(&before, &after), [], "without {}", what);
     // Occasionally all of a client's few requests are lost. Such a case proves nothing and must
     // stay rare.

@@ -25,7 +25,8 @@ impl Oracle for Misled {
     fn observe(&mut self, at: WorldTime, seen: &Observed<'_>, found: &mut Vec<Violation>) {
         match (seen, self.1) {
             (&Observed::Begin { nodes, groups, limits, timeouts }, Lie::Settings(change)) => {
-                let (mut limits, mut timeouts) = (*limits, *timeouts);
+                let mut limits = *limits;
+                let mut timeouts = *timeouts;
                 change(&mut limits, &mut timeouts);
                 self.0.observe(
                     at,

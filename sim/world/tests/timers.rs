@@ -64,7 +64,8 @@ impl ChrApplication for Clocks {
         match event {
             Event::Command(body) => {
                 let span = codec::decode(body).map_err(|_| ())?;
-                let (at, number) = (ctx.timestamp().after(span), wound.clocks.len() as u64);
+                let at = ctx.timestamp().after(span);
+                let number = wound.clocks.len() as u64;
                 wound.clocks.insert(number, (at, None, false));
                 wound.due.insert((at, number));
             }

@@ -174,7 +174,8 @@ impl Guard {
 
     /// Returns the open calls that have lost their right, which the broker must end.
     pub(crate) fn review(&mut self, shared: &mut Shared) -> Vec<Lapsed> {
-        let (mut ended, revision) = (Vec::new(), shared.access.state.revision());
+        let mut ended = Vec::new();
+        let revision = shared.access.state.revision();
         if !shared.access.needs_quorum()
             || (self.reviewed_revision == revision && shared.now() < self.review_due)
         {
@@ -210,7 +211,8 @@ impl Guard {
 
     /// Starts a periodic read, and fails the calls that have waited for too long.
     pub(crate) fn on_status(&mut self, shared: &mut Shared) {
-        let (now, timeout) = (shared.now(), shared.config.timeouts.request);
+        let now = shared.now();
+        let timeout = shared.config.timeouts.request;
         if let Some(catalog) = shared.status.group(shared.placement.catalog) {
             let has_left = catalog.is(Role::Outside) && shared.access.current_at.is_some();
             if has_left && !shared.is_placed() && !shared.is_outside() {

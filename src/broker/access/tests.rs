@@ -35,7 +35,8 @@ fn admits(guard: &mut Guard, shared: &mut Shared, call: u64) -> bool {
 
 #[test]
 fn calls_wait_for_the_first_read_and_keep_their_order() {
-    let (mut guard, shared) = (Guard::new(), &mut shared(TopicPolicy::default()));
+    let mut guard = Guard::new();
+    let shared = &mut shared(TopicPolicy::default());
     assert!([7, 3, 5].into_iter().all(|call| !admits(&mut guard, shared, call)));
     guard.cancel(shared, CallId(5));
     shared.access.note_read(Duration::ZERO, &Arc::default(), false);
@@ -45,8 +46,10 @@ fn calls_wait_for_the_first_read_and_keep_their_order() {
 
 #[test]
 fn a_copy_ages_only_from_the_first_access_command_in_the_local_replica() {
-    let (mut guard, shared) = (Guard::new(), &mut shared(TopicPolicy::default()));
-    let (at, timeouts) = (Duration::from_secs, shared.config.timeouts);
+    let mut guard = Guard::new();
+    let shared = &mut shared(TopicPolicy::default());
+    let at = Duration::from_secs;
+    let timeouts = shared.config.timeouts;
     shared.access.note_read(at(0), &Arc::default(), false);
     shared.access.note_local_read(at(1), 7, 0);
     shared.access.note_replica(at(2), 3, 7);
@@ -89,7 +92,8 @@ fn a_partition_id_that_all_topics_share_needs_the_right_on_all_topics() {
 
 #[test]
 fn a_flood_gets_one_burst_and_then_the_rate() {
-    let (mut bucket, mut passed) = (Bucket::default(), 0);
+    let mut bucket = Bucket::default();
+    let mut passed = 0;
     for now in (0..10_000).map(Duration::from_millis) {
         if bucket.wait(now).is_none() {
             bucket.charge(now, 1, 100);
@@ -101,8 +105,10 @@ fn a_flood_gets_one_burst_and_then_the_rate() {
 
 #[test]
 fn without_a_current_copy_only_a_certificate_opens_the_requests_port() {
-    let (mut guard, shared) = (Guard::new(), &mut shared(TopicPolicy::default()));
-    let (admin, mut calls) = (Hash::of(b"admin"), (0..).map(CallId));
+    let mut guard = Guard::new();
+    let shared = &mut shared(TopicPolicy::default());
+    let admin = Hash::of(b"admin");
+    let mut calls = (0..).map(CallId);
     let mut opens = |shared: &mut Shared, is_certified, hash| {
         let request = Administer { client: String::new(), is_certified }.into();
         guard.admit(shared, calls.next().unwrap(), Credential::Token(hash), request).is_some()
@@ -120,8 +126,11 @@ fn without_a_current_copy_only_a_certificate_opens_the_requests_port() {
 
 #[test]
 fn an_identity_holds_at_most_a_quarter_of_the_open_calls() {
-    let (mut guard, shared) = (Guard::new(), &mut shared(TopicPolicy::default()));
-    let (admin, hash, identity) = (Hash::of(b"admin"), Hash::of(b"idle"), Some(Identity::default()));
+    let mut guard = Guard::new();
+    let shared = &mut shared(TopicPolicy::default());
+    let admin = Hash::of(b"admin");
+    let hash = Hash::of(b"idle");
+    let identity = Some(Identity::default());
     let add = AccessCommand::AddToken { hash, name: "idle".to_owned(), identity, lifetime: None };
     shared.access.note_read(Duration::ZERO, &state_after([AccessCommand::Enable { hash: admin }, add]), true);
     Arc::make_mut(&mut shared.config).limits.calls = 100;

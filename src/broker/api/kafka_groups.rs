@@ -96,7 +96,8 @@ pub struct DeleteOffsets {
 impl KafkaGroupState {
     /// Returns the number of offsets that the group has yet to read, if it has committed one.
     pub fn lag(&self, partition: &TopicPartition) -> Option<u64> {
-        let ((start, end), committed) = (self.bounds.get(partition)?, self.group.offsets.get(partition)?);
+        let (start, end) = self.bounds.get(partition)?;
+        let committed = self.group.offsets.get(partition)?;
         Some(end.saturating_sub(u64::try_from(committed.offset).ok()?.max(*start)))
     }
 }

@@ -106,7 +106,8 @@ pub(crate) fn claim_topics(cx: &mut Context<'_>, call: CallId, request: &ClaimTo
     check(&request)?;
     let deadline = cx.now()? + wait;
     let joins = cx.scope(|cx| {
-        let (found, member) = (topic_set::resolve(cx, &topics)?, member_id(cx, &request.worker)?);
+        let found = topic_set::resolve(cx, &topics)?;
+        let member = member_id(cx, &request.worker)?;
         topic_set::joins(cx, &found, (&request.group, &request.options), member, Lookup::WhenMissing)
     })?;
     claim_until(cx, call, (&request, joins), Extent::WholeTopics, deadline)
@@ -419,7 +420,8 @@ fn claim_from(
     let key = (partition.id, request.group.clone());
     let assumed = cx.once(|shared| shared.ack_timeouts.get(&key).copied())?;
     let assumed = lease(assumed.unwrap_or(options.ack_timeout));
-    let ((topic, group, member), insists) = (join.names(), request.options.constrains());
+    let (topic, group, member) = join.names();
+    let insists = request.options.constrains();
     let claim = command::Claim {
         topic,
         group,
@@ -547,7 +549,9 @@ fn take(
         return released();
     }
     (answer.count, answer.bytes) = (answer.count + 1, answer.bytes + bytes);
-    let (partition, membership, delivery) = (partition.clone(), Arc::clone(membership), delivery.clone());
+    let partition = partition.clone();
+    let membership = Arc::clone(membership);
+    let delivery = delivery.clone();
     let ack_timeout = options.ack_timeout;
     let event = event.into();
     Ok(Taken::Shown(Box::new(Delivered { partition, membership, delivery, ack_timeout, accepted, event })))

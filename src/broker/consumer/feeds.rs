@@ -128,7 +128,8 @@ impl<K: Clone> Feeds<K> {
         join: Join,
         (credits, requires_same_options): (u32, bool),
     ) -> FeedId {
-        let (id, join) = (FeedId(shared.scheduler.number()), Arc::new(join));
+        let id = FeedId(shared.scheduler.number());
+        let join = Arc::new(join);
         let renewed = Arc::clone(&join);
         let renewal = self.tasks.spawn(
             shared,
@@ -278,7 +279,8 @@ impl<K: Clone> Feeds<K> {
                 Ok(Duration::ZERO)
             }
         };
-        let (user, is_leaving) = (feed.user.clone(), feed.is_leaving);
+        let user = feed.user.clone();
+        let is_leaving = feed.is_leaving;
         if is_leaving || progress.is_ok() {
             self.advance(shared, id, *progress.as_ref().unwrap_or(&Duration::ZERO));
         }
@@ -296,7 +298,9 @@ impl<K: Clone> Feeds<K> {
         // Only one membership command is in flight, so that the last one sent takes effect last.
         if !feed.is_attaching && (feed.is_leaving || feed.confirmed_credits != Some(feed.credits)) {
             feed.is_attaching = true;
-            let (join, credits, shown) = (Arc::clone(&feed.join), feed.credits, feed.shown);
+            let join = Arc::clone(&feed.join);
+            let credits = feed.credits;
+            let shown = feed.shown;
             // The group's options may be altered after the member has joined.
             let requires_same_options = feed.requires_same_options && feed.options.is_none();
             let lease = nanos(shared.config.timeouts.member_lease);
@@ -322,7 +326,8 @@ impl<K: Clone> Feeds<K> {
             }
         }
         if feed.poll.is_none() && feed.joined_at.is_some() && !feed.is_leaving {
-            let (join, after) = (Arc::clone(&feed.join), feed.after);
+            let join = Arc::clone(&feed.join);
+            let after = feed.after;
             feed.poll = Some(self.tasks.spawn(
                 shared,
                 move |cx| {
@@ -404,7 +409,8 @@ impl<K> Feed<K> {
                 open.deliveries.iter().for_each(|open| self.receive(shared, open))
             }
             None => {
-                let (topic, group) = (&self.join.partition.topic.name, &self.join.membership.group);
+                let topic = &self.join.partition.topic.name;
+                let group = &self.join.membership.group;
                 return Err(Refused::NotFound(format!(
                     "consumer group {group} of topic {topic} was deleted"
                 )));

@@ -190,7 +190,8 @@ impl<K> Settler<K> {
                 && all.iter().any(|(settlement, is_filtered)| {
                     !is_filtered && settlement.disposition != Disposition::Release
                 });
-            let (of, key) = (Arc::clone(&membership), Arc::clone(&membership));
+            let of = Arc::clone(&membership);
+            let key = Arc::clone(&membership);
             self.tasks.spawn(
                 shared,
                 move |cx| {

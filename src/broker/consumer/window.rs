@@ -260,8 +260,11 @@ mod tests {
     /// through the 100 deliveries that it was sent at the start.
     fn run(workers: usize, work: Duration) -> (u32, u32) {
         let mut window = Window::new(100, LEASE, u64::MAX);
-        let (mut buffer, mut running) = (VecDeque::new(), VecDeque::new());
-        let (mut seq, mut timely, mut late) = (0, 0, 0);
+        let mut buffer = VecDeque::new();
+        let mut running = VecDeque::new();
+        let mut seq = 0;
+        let mut timely = 0;
+        let mut late = 0;
         for now in (0..21_000).map(|tick| Duration::from_millis(100) * tick) {
             window.expire(now);
             while let Some((_, (seq, sent))) = running.pop_front_if(|(ends, _)| *ends <= now) {
@@ -306,7 +309,8 @@ mod tests {
 
     /// Returns the number of deliveries that a consumer gets in each lease if it settles none of them.
     fn sent_without_settlements(is_group_late: bool) -> Vec<u64> {
-        let (mut window, mut seq) = (Window::new(8, LEASE, u64::MAX), 0);
+        let mut window = Window::new(8, LEASE, u64::MAX);
+        let mut seq = 0;
         let lease = |now| {
             let before = seq;
             window.expire(now);
@@ -385,7 +389,8 @@ mod tests {
 
     #[test]
     fn a_stream_holds_no_more_than_its_credits_and_stops_at_its_limit() {
-        let (mut window, now) = (Window::new(2, LEASE, 3), Duration::ZERO);
+        let mut window = Window::new(2, LEASE, 3);
+        let now = Duration::ZERO;
         (1..=2).for_each(|seq| window.enter(key(seq), now, None));
         assert!(!window.has_slot());
         window.settle(now, key(1));
@@ -409,7 +414,8 @@ mod tests {
 
     #[test]
     fn a_job_that_has_timed_out_frees_its_slot_without_a_settlement() {
-        let (mut window, timeout) = (Window::new(1, LEASE, u64::MAX), Duration::from_secs(2));
+        let mut window = Window::new(1, LEASE, u64::MAX);
+        let timeout = Duration::from_secs(2);
         window.enter(key(1), Duration::ZERO, Some(second(2)));
         window.limit(key(1), Term { ack_timeout: LEASE, timeout });
         assert!(window.recount(timeout, 1000, Op::new(9), &granted_at(2)));
@@ -426,7 +432,8 @@ mod tests {
 
     #[test]
     fn deliveries_settled_elsewhere_free_slots_once_the_replica_has_seen_their_grants() {
-        let (mut window, now) = (Window::new(1, LEASE, u64::MAX), Duration::ZERO);
+        let mut window = Window::new(1, LEASE, u64::MAX);
+        let now = Duration::ZERO;
         window.enter(key(1), now, None);
         assert!(!window.recount(now, 1000, Op::new(4), &Deliveries::default()));
         assert!(!window.recount(now, 1001, Op::new(9), &Deliveries::default()));

@@ -170,8 +170,9 @@ impl Pass<'_> {
                 let chunks: Vec<_> =
                     records.chunks(cx.config().limits.batch_bytes.div_ceil(8).min(4096)).collect();
                 let results = cx.each(&chunks, |cx, records| {
-                    let (mut superseded, mut tombstones, mut keeps_tombstone) =
-                        (Vec::new(), Vec::new(), false);
+                    let mut superseded = Vec::new();
+                    let mut tombstones = Vec::new();
+                    let mut keeps_tombstone = false;
                     for &(offset, (key, is_tombstone)) in records.iter().filter(|(offset, _)| *offset < to) {
                         if key.and_then(|key| latest.get(&key)).is_some_and(|last| *last > offset) {
                             superseded.push(offset);

@@ -72,7 +72,8 @@ pub(super) fn control(cx: &mut Context<'_>) -> Step<()> {
 
 /// Observes the cluster and acts once. Returns false if there was nothing to do.
 fn round(cx: &mut Context<'_>, controller: &mut Controller) -> Step<bool> {
-    let (view, statuses) = (placement::read(cx)?, cx.statuses()?);
+    let view = placement::read(cx)?;
+    let statuses = cx.statuses()?;
     let observed = cx.once(|_| Arc::new(observe(&view, &placement::answered(&statuses))))?;
     let spare = view.map.spare_groups(&observed.conditions.partitions);
     let have_objects = cx.each(&spare, |cx, group| {

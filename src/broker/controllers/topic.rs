@@ -171,7 +171,8 @@ fn reconcile(cx: &mut Context<'_>, group: GroupId) -> Step<()> {
     let results = cx.each(&outdated, |cx, partition| {
         cx.attempt("apply a topic's configuration to a partition", |cx| {
             topics::open(cx, partition)?;
-            let (topic, revision) = (partition.topic.name.clone(), partition.topic.topic.config.revision);
+            let topic = partition.topic.name.clone();
+            let revision = partition.topic.topic.config.revision;
             cx.report(Report::PartitionReconciled { topic, group, revision })
         })
     })?;

@@ -157,7 +157,8 @@ fn send(
 
 /// Puts the results of the shares into the order of the call.
 fn collect(shares: &[Share], results: Vec<Results>) -> Staged {
-    let (mut events, mut acks) = (BTreeMap::new(), BTreeMap::new());
+    let mut events = BTreeMap::new();
+    let mut acks = BTreeMap::new();
     for (share, (receipts, settled)) in shares.iter().zip(results) {
         events.extend(share.events.iter().copied().zip(receipts));
         acks.extend(share.acks.iter().copied().zip(settled));

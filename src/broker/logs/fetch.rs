@@ -269,7 +269,8 @@ fn read(
 
 /// Packs runs of one log entry, as far as there is room. Whole batches are copied as they came.
 fn pack(runs: &[Piece], room: &mut Room) -> Result<Vec<u8>, Refused> {
-    let (mut out, mut writer) = (Vec::new(), None::<BatchWriter>);
+    let mut out = Vec::new();
+    let mut writer = None::<BatchWriter>;
     for (run, entry) in runs {
         let mut index = 0;
         while index < run.count && !room.is_full {

@@ -189,7 +189,8 @@ fn check(
     settings: &LogSettings,
     open: Option<Verdict<(ProducerEpoch, Verdict<u64>)>>,
 ) -> Result<Option<u64>, LogError> {
-    let (bytes, max) = (u64_of(produced.batch.bytes.0.len()), settings.number("max.message.bytes"));
+    let bytes = u64_of(produced.batch.bytes.0.len());
+    let max = settings.number("max.message.bytes");
     if bytes > max {
         return Err(BatchError::TooLarge(format!(
             "the batch has {bytes} bytes, and the topic's max.message.bytes is {max}"

@@ -31,7 +31,8 @@ pub(crate) fn enable_by(cx: &mut Context<'_>, command: &AccessCommand) -> Step<O
     let executed = cx.execute_in_catalog::<AccessAnswer>(|| first.body())?;
     let (first_op, _) = executed.map_err(|failure| refused(&failure))?;
     retry(cx, |cx| {
-        let (statuses, catalog) = (cx.statuses()?, cx.placement().catalog);
+        let statuses = cx.statuses()?;
+        let catalog = cx.placement().catalog;
         let has_applied = |node| {
             let mut groups = statuses.get(&NodeId::new(node)).into_iter().flatten().flat_map(|of| &of.groups);
             groups.any(|report| report.group == catalog.get() && report.applied >= first_op.get())
@@ -129,7 +130,9 @@ pub(crate) fn set_scram_keys(cx: &mut Context<'_>, SetScramKeys { id, keys }: &S
 }
 
 pub(crate) fn scram_keys(cx: &mut Context<'_>, GetScramKeys { user }: &GetScramKeys) -> Step<Vec<Token>> {
-    let (state, now_ms, named) = (refresh(cx)?.state, cx.wall_ms()?, TokenId::parse(user));
+    let state = refresh(cx)?.state;
+    let now_ms = cx.wall_ms()?;
+    let named = TokenId::parse(user);
     let own = state.tokens().iter().filter(|(id, token)| Some(**id) == named || token.identity == *user);
     let is_usable =
         |token: &&Token| !token.scram.0.is_empty() && token.expires.is_none_or(|at| millis(at) > now_ms);

@@ -24,7 +24,8 @@ impl Batch {
     /// # Errors
     /// [`RecordTooLong`].
     pub fn push(&mut self, record: &RecordRef<'_>) -> Result<(), RecordTooLong> {
-        let (frame, before) = (self.ends.last().copied().unwrap_or(0), self.bytes.len());
+        let frame = self.ends.last().copied().unwrap_or(0);
+        let before = self.bytes.len();
         codec::encode_to(record, &mut self.bytes);
         let length = self.bytes.len() - frame;
         if length > FRAME_BYTES_MAX {

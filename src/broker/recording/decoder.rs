@@ -58,7 +58,8 @@ impl Decoder {
                 return Ok(None);
             }
         }
-        let (offset, mut rest) = (self.offset + self.at, &self.buffer[self.at..self.frame_end]);
+        let offset = self.offset + self.at;
+        let mut rest = &self.buffer[self.at..self.frame_end];
         let record = codec::take_within::<Record, FRAME_BYTES_MAX>(&mut rest)
             .map_err(|error| FormatError::Undecodable { offset, cause: error.to_string() })?;
         self.at = self.frame_end - rest.len();

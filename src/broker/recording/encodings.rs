@@ -52,7 +52,8 @@ impl<C> Decode<C> for NodeInput<node::NodeInput> {
         decoder.claim_bytes_read(length)?;
         let mut data = Vec::new();
         while data.len() < length {
-            let (start, is_stored) = (data.len(), bool::decode(decoder)?);
+            let start = data.len();
+            let is_stored = bool::decode(decoder)?;
             data.extend_from_slice(&ZEROS[..BLOCK_BYTES.min(length - start)]);
             if is_stored {
                 decoder.reader().read(&mut data[start..])?;
@@ -171,7 +172,8 @@ impl Encode for RestoreProgress {
             is_resumable,
         } = self;
         let schedules = Vec::from_iter(schedules.iter());
-        let (repartitioned, origins) = (Vec::from_iter(repartitioned.iter()), Vec::from_iter(origins.iter()));
+        let repartitioned = Vec::from_iter(repartitioned.iter());
+        let origins = Vec::from_iter(origins.iter());
         (topics, events, expired, ids, repartitioned, origins, schedules, schedules_from_now)
             .encode(encoder)?;
         (
@@ -203,7 +205,8 @@ impl<C> Decode<C> for RestoreProgress {
         let (mark, resumed, present, removals, foreign_offsets, namesakes) = Decode::decode(decoder)?;
         let (staged, prepared, staged_bytes, enables_access, notices, displaced, is_resumable) =
             Decode::decode(decoder)?;
-        let (repartitioned, origins) = (map_of(repartitioned), map_of(origins));
+        let repartitioned = map_of(repartitioned);
+        let origins = map_of(origins);
         Ok(Self {
             topics,
             events,

@@ -36,7 +36,8 @@ fn sample(prng: &mut Prng) -> Sample {
         for _ in 0..prng.between(1, 5) {
             let now =
                 Now { monotonic: Monotonic::from_nanos(index), wall: Wall::from_nanos(prng.next_u64()) };
-            let (node, broker) = (node_input(prng), broker_input(prng));
+            let node = node_input(prng);
+            let broker = broker_input(prng);
             let record = match prng.below(3) {
                 0 => RecordRef::NodeInput(now, NodeInput(&node)),
                 1 => RecordRef::BrokerInput(now, &broker),
@@ -63,7 +64,8 @@ fn node_input(prng: &mut Prng) -> node::NodeInput {
 }
 
 fn broker_input(prng: &mut Prng) -> Input {
-    let (call, text) = (CallId(prng.next_u64()), "x".repeat(below(prng, 20)));
+    let call = CallId(prng.next_u64());
+    let text = "x".repeat(below(prng, 20));
     let mut progress = RestoreProgress { events: call.0, ..RestoreProgress::default() };
     progress.repartitioned.insert(text.clone(), ());
     progress.origins.insert((1, 2), (3, call.0));
@@ -97,7 +99,8 @@ fn broker_input(prng: &mut Prng) -> Input {
 
 /// Decodes `bytes` in pieces of random sizes. Returns the records, and the size of the torn tail.
 fn decode(mut bytes: &[u8], prng: &mut Prng) -> (Vec<String>, Result<usize, FormatError>) {
-    let (mut decoder, mut records) = (Decoder::default(), Vec::new());
+    let mut decoder = Decoder::default();
+    let mut records = Vec::new();
     loop {
         match decoder.next_record() {
             Ok(Some(Record::BrokerInput(now, BrokerInput::Plain(input)))) => {

@@ -65,7 +65,8 @@ impl Records {
             return Err(BatchError::TooLarge(format!("a batch has at most {RECORDS_MAX} records")));
         }
         let body = codecs::expand(header.attributes & CODEC, batch.slice(HEADER_BYTES..))?;
-        let (mut rest, mut bounds) = (&body[..], vec![0]);
+        let mut rest = &body[..];
+        let mut bounds = vec![0];
         for index in 0..header.count {
             Record::take(&mut rest, 0)
                 .ok_or_else(|| BatchError::Invalid(format!("record {index} is malformed")))?;
@@ -108,7 +109,9 @@ impl Header {
             return Err(BatchError::OldFormat);
         }
         let mut fields = batch.get(..HEADER_BYTES).ok_or(BatchError::Corrupt)?;
-        let (base, length, _epoch) = (fields.get_i64(), usize_of(fields.get_u32()), fields.get_i32());
+        let base = fields.get_i64();
+        let length = usize_of(fields.get_u32());
+        let _epoch = fields.get_i32();
         if length != batch.len() - 12
             || fields.get_u8() != MAGIC
             || fields.get_u32() != crc32c::crc32c(&batch[21..])
@@ -133,8 +136,8 @@ impl Header {
 
     /// Appends the batch that has this header and these encoded records.
     pub(super) fn put(&self, body: &[u8], out: &mut Vec<u8>) {
-        let (start, producer) =
-            (out.len(), self.producer.unwrap_or(ProducerSequence { id: -1, epoch: -1, first: -1 }));
+        let start = out.len();
+        let producer = self.producer.unwrap_or(ProducerSequence { id: -1, epoch: -1, first: -1 });
         out.reserve(HEADER_BYTES + body.len());
         out.put_i64(self.base);
         out.put_u32(u32_of(HEADER_BYTES - 12 + body.len()));

@@ -52,7 +52,8 @@ fn snappy(mut body: &[u8]) -> std::io::Result<Option<Vec<u8>>> {
             length = usize_of(u32::from_be_bytes(prefix));
         }
         let block = body.split_off(..length).ok_or(std::io::ErrorKind::UnexpectedEof)?;
-        let (start, more) = (out.len(), snap::raw::decompress_len(block)?);
+        let start = out.len();
+        let more = snap::raw::decompress_len(block)?;
         if more > EXPANDED_BYTES_MAX - start {
             return Ok(None);
         }

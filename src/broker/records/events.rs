@@ -115,7 +115,9 @@ pub(crate) fn reveal(event: &mut EventData) {
         .iter()
         .map(|(name, value)| format!("[{},{}]", json(Some(name)), json(value)))
         .collect();
-    let (key, is_null, headers) = (json(record.key), record.value.is_none(), headers.join(","));
+    let key = json(record.key);
+    let is_null = record.value.is_none();
+    let headers = headers.join(",");
     event.meta.push((
         RECORD_DETAILS_KEY.to_owned(),
         format!(r#"{{"key":{key},"null_value":{is_null},"headers":[{headers}]}}"#),

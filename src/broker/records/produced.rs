@@ -62,8 +62,10 @@ impl ProducedBatch {
         parsed.header.attributes &= !APPEND_TIME;
         let header = parsed.header;
         check_header(&header, rest.is_empty()).map_err(|why| BatchError::Invalid(why.to_owned()))?;
-        let (mut records, mut marked) = (Vec::with_capacity(usize_of(header.count)), Vec::new());
-        let (mut timestamp_max, mut has_null_key) = (-1, false);
+        let mut records = Vec::with_capacity(usize_of(header.count));
+        let mut marked = Vec::new();
+        let mut timestamp_max = -1;
+        let mut has_null_key = false;
         // Records without a key have no order, so each gets a hash of its own.
         let salt = ordering_hash(&bytes[..HEADER_BYTES]);
         for ((index, (offset, record)), size) in (0_u32..).zip(parsed.iter()).zip(parsed.sizes()) {

@@ -26,7 +26,9 @@ impl<'a> Record<'a> {
     pub(crate) fn take(input: &mut &'a [u8], base_timestamp: i64) -> Option<(i64, Self)> {
         let (_attributes, mut rest) = take_bytes(input)??.split_first()?;
         let timestamp = base_timestamp.wrapping_add(take_varint(&mut rest)?);
-        let (delta, key, value) = (take_varint(&mut rest)?, take_bytes(&mut rest)?, take_bytes(&mut rest)?);
+        let delta = take_varint(&mut rest)?;
+        let key = take_bytes(&mut rest)?;
+        let value = take_bytes(&mut rest)?;
         Some((delta, Self { timestamp, key, value, headers: Headers::parse(rest)? }))
     }
 
@@ -114,7 +116,8 @@ fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
 
 /// Decodes a zigzag varint.
 fn take_varint(input: &mut &[u8]) -> Option<i64> {
-    let (mut value, mut shift) = (0_u64, 0);
+    let mut value = 0_u64;
+    let mut shift = 0;
     while shift < 64 {
         let byte = *input.split_off_first()?;
         value |= u64::from(byte & 0x7f) << shift;

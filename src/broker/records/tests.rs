@@ -8,7 +8,8 @@ use super::batch::{HEADER_BYTES, Header};
 use super::*;
 
 fn batch(records: &[Record<'_>]) -> Bytes {
-    let (mut writer, mut out) = (BatchWriter::new(0), Vec::new());
+    let mut writer = BatchWriter::new(0);
+    let mut out = Vec::new();
     (0..).zip(records).for_each(|(offset, record)| writer.push(offset, record));
     writer.finish(&mut out);
     out.into()
@@ -48,7 +49,8 @@ fn drawn<'a>(noise: &'a [u8; 32], buffer: &'a mut Vec<u8>) -> Record<'a> {
 #[test]
 fn records_survive_every_codec_and_the_way_through_an_event() {
     for seed in 0..200_u8 {
-        let (noise, mut buffer) = (Hash::of(&[seed]), Vec::new());
+        let noise = Hash::of(&[seed]);
+        let mut buffer = Vec::new();
         let record = drawn(noise.as_bytes(), &mut buffer);
         let sent = [record, Record { timestamp: 5, ..record }];
         let plain = batch(&sent);
@@ -67,7 +69,8 @@ fn records_survive_every_codec_and_the_way_through_an_event() {
 fn a_damaged_body_is_refused_or_stays_readable() {
     let mut refused = 0;
     for seed in 0..250_u8 {
-        let (noise, mut buffer) = (*Hash::of(&[seed]).as_bytes(), Vec::new());
+        let noise = *Hash::of(&[seed]).as_bytes();
+        let mut buffer = Vec::new();
         let plain = batch(&[drawn(&noise, &mut buffer); 3]);
         for (codec, mut body) in
             compressed(&plain[HEADER_BYTES..]).into_iter().chain([(0, plain[HEADER_BYTES..].to_vec())])
@@ -102,10 +105,9 @@ fn decompression_is_bounded() {
 #[test]
 fn scheduling_headers_are_read_as_people_type_them() {
     let due = |headers: &[(&str, &str)]| {
-        let (headers, mut buffer): (Vec<_>, _) = (
-            headers.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))).collect(),
-            Vec::new(),
-        );
+        let headers: Vec<_> =
+            headers.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))).collect();
+        let mut buffer = Vec::new();
         let record =
             Record { timestamp: 0, key: None, value: None, headers: Headers::encode(&headers, &mut buffer) };
         ProducedBatch::parse(&batch(&[record]))

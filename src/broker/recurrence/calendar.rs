@@ -47,7 +47,9 @@ impl Calendar {
             field.values().into_iter().filter_map(|value| i8::try_from(value).ok()).collect()
         };
         let CronPattern { hours, minutes, seconds, .. } = &patterns[0];
-        let (hours, minutes, seconds) = (values(hours), values(minutes), values(seconds));
+        let hours = values(hours);
+        let minutes = values(minutes);
+        let seconds = values(seconds);
         Self { patterns, hours, minutes, seconds, follows_elapsed_time }
     }
 
@@ -106,7 +108,8 @@ impl Calendar {
         let unsigned = |value: i8| u32::from(value.unsigned_abs());
         let by_length = usize::from(date.days_in_month().unsigned_abs()) - 28;
         let pattern = self.patterns.get(by_length).unwrap_or(&self.patterns[0]);
-        let (month, day) = (unsigned(date.month()), unsigned(date.day()));
+        let month = unsigned(date.month());
+        let day = unsigned(date.day());
         let weekday = || Weekday::from_days_from_sunday(unsigned(date.weekday().to_sunday_zero_offset()));
         self.has_year(date.year())
             && matches!(pattern.month_match(month), Ok(true))

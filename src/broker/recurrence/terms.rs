@@ -255,7 +255,8 @@ impl Series<'_> {
     /// Returns up to `count` occurrences that are due after `after_ms`, each as its instant and its
     /// due time. Fewer mean that the schedule ends.
     pub(crate) fn due_after(&self, after_ms: i64, count: usize) -> Result<Vec<(i64, i64)>, String> {
-        let (mut found, mut from_ms) = (Vec::new(), after_ms - signed(self.terms.options.jitter_ms));
+        let mut found = Vec::new();
+        let mut from_ms = after_ms - signed(self.terms.options.jitter_ms);
         while found.len() < count {
             let instants = self.instants(from_ms, count - found.len())?;
             let Some(last) = instants.last() else { break };

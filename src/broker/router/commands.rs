@@ -259,8 +259,8 @@ impl Router {
     /// Repeats a command that was certainly not executed: with a new session, or later if the pool
     /// has too many.
     fn on_evicted(&mut self, scheduler: &mut Scheduler, mut job: CommandJob) {
-        let (sessions_max, deadline) =
-            (self.config.limits.sessions, job.began + self.config.timeouts.request);
+        let sessions_max = self.config.limits.sessions;
+        let deadline = job.began + self.config.timeouts.request;
         let pool = self.pool(job.group);
         let is_first_command = job.session.number().get() == 1;
         if is_first_command {

@@ -28,7 +28,8 @@ pub(super) struct Holders {
 impl Router {
     /// Routes by the map from now on. It may be empty, if the broker has yet to read it.
     pub(crate) fn set_placement(&mut self, map: &Arc<Map>, status: &LocalStatus) {
-        let (holders, report) = (self.holders.get_or_insert_default(), &status.report);
+        let holders = self.holders.get_or_insert_default();
+        let report = &status.report;
         let is_current = |group: &&GroupReport| {
             let voters = || group.members.iter().filter(|member| member.votes);
             let has_majority =

@@ -316,7 +316,8 @@ mod tests {
         let mut config = Config::new(NodeId::new(1), Vec::new(), TopicPolicy::default());
         config.limits.lookups = 1;
         let timeout = config.timeouts.request;
-        let (mut router, mut scheduler) = (Router::new(Arc::new(config)), Scheduler::new([0; 32]));
+        let mut router = Router::new(Arc::new(config));
+        let mut scheduler = Scheduler::new([0; 32]);
         router.set_nodes(&[1, 2, 3].map(NodeId::new));
         for task in 1..=ops {
             let waiter = Waiter { owner: Owner::Calls, task, turn: 0 };

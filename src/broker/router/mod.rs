@@ -263,7 +263,8 @@ impl Router {
         node: Option<NodeId>,
         job: Job,
     ) -> RequestId {
-        let (id, until) = (RequestId(scheduler.number()), scheduler.now + span);
+        let id = RequestId(scheduler.number());
+        let until = scheduler.now + span;
         self.deadlines.insert((until, id));
         self.pending.insert(id, Pending { until, node, job });
         id

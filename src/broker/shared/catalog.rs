@@ -114,8 +114,10 @@ impl Catalog {
 
 impl Placement {
     pub(super) fn new(config: &Config) -> Option<Self> {
-        let (catalog, groups) = (*config.groups_of("catalog").first()?, config.groups_of("events"));
-        let (numbers_from_zero, key_hash) = (config.policy.numbers_from_zero, config.policy.key_hash);
+        let catalog = *config.groups_of("catalog").first()?;
+        let groups = config.groups_of("events");
+        let numbers_from_zero = config.policy.numbers_from_zero;
+        let key_hash = config.policy.key_hash;
         (!groups.is_empty()).then(|| Self { catalog, groups: groups.into(), numbers_from_zero, key_hash })
     }
 
@@ -249,14 +251,16 @@ mod tests {
     }
 
     fn placement() -> Placement {
-        let (catalog, groups) = (GroupId::new(3), [4, 5, 6].map(GroupId::new).into());
+        let catalog = GroupId::new(3);
+        let groups = [4, 5, 6].map(GroupId::new).into();
         Placement { catalog, groups, numbers_from_zero: false, key_hash: KeyHash::Blake3 }
     }
 
     #[test]
     fn each_partition_has_a_name_of_its_own_in_its_group_and_the_first_ones_have_the_topic_s() {
         let placement = placement();
-        let (wide, narrow) = (topic_with("a", 7, 1000), topic_with("a", 8, 2));
+        let wide = topic_with("a", 7, 1000);
+        let narrow = topic_with("a", 8, 2);
         for (position, partition) in placement.partitions(&wide).into_iter().enumerate() {
             let group = partition.group;
             let name = partition.name();
@@ -276,7 +280,8 @@ mod tests {
 
     #[test]
     fn an_older_answer_never_replaces_a_newer_one() {
-        let (mut catalog, op) = (Catalog::default(), Op::new);
+        let mut catalog = Catalog::default();
+        let op = Op::new;
         let number = |catalog: &Catalog, name| catalog.get(name).map(|known| known.topic.number);
         catalog.note(op(10), "a", Some(&topic("a", 2)));
         catalog.note_listing(op(5), &[topic("a", 1), topic("b", 3)]);

@@ -81,7 +81,8 @@ impl Shared {
         if !self.is_placed() {
             return self.router.set_left_groups(&self.status);
         }
-        let (map, is_running) = (Arc::clone(&self.placed.map), self.is_running());
+        let map = Arc::clone(&self.placed.map);
+        let is_running = self.is_running();
         self.router.set_placement(&map, &self.status);
         let is_current = is_running && map.version >= self.status.assignment;
         self.access.is_unguarded =
@@ -115,12 +116,15 @@ impl Shared {
 
     /// Returns the report about the local node, if the map lacks any of it.
     pub(crate) fn due_report(&self) -> Option<NodeReport> {
-        let (map, node, version) = (&self.placed.map, self.config.node, self.status.assignment);
+        let map = &self.placed.map;
+        let node = self.config.node;
+        let version = self.status.assignment;
         let own =
             map.nodes.get(&node).filter(|own| map.is_enabled() && self.is_running() && !own.has_lost_disk)?;
         let mut addresses = self.status.addresses.clone();
         addresses.retain(|(other, _)| map.nodes.get(other).is_some_and(|entry| entry.address.is_empty()));
-        let (reads_logs, has_lost_disk) = (self.placed.reads_logs, self.has_lost_disk());
+        let reads_logs = self.placed.reads_logs;
+        let has_lost_disk = self.has_lost_disk();
         (version > own.confirmed || reads_logs != own.reads_logs || has_lost_disk || !addresses.is_empty())
             .then_some(NodeReport { node, version, reads_logs, has_lost_disk, addresses })
     }
@@ -137,7 +141,8 @@ impl Shared {
     /// Returns the reason why clients should use another node. Under placement, a group without a
     /// quorum fails only its own calls.
     pub(crate) fn cut_off(&self) -> Option<CutOff> {
-        let (map, report) = (&self.placed.map, &self.status.report);
+        let map = &self.placed.map;
+        let report = &self.status.report;
         if !map.is_enabled() {
             return report.cut_off();
         }

@@ -193,7 +193,9 @@ impl Shared {
 
     /// Reports the result for a published event of a sampled trace.
     pub(crate) fn report_publish(&mut self, traced: Traced, partition: &Partition, result: &Published) {
-        let (traced, partition, published) = (Box::new(traced), partition.clone(), result.clone());
+        let traced = Box::new(traced);
+        let partition = partition.clone();
+        let published = result.clone();
         self.scheduler.report(Report::TracedPublish { traced, partition, published });
     }
 
@@ -218,7 +220,8 @@ impl Shared {
             _ => self.scheduler.report(Report::Delivered { attempt, late, count: 1 }),
         }
         if let Some(traced) = traced.map(Box::new) {
-            let (partition, group) = (partition.clone(), group.to_owned());
+            let partition = partition.clone();
+            let group = group.to_owned();
             self.scheduler.report(Report::TracedDelivery { traced, partition, group, attempt });
         }
     }

@@ -185,7 +185,8 @@ impl CachedEntry {
 
     /// Returns `None` if the entry holds no commands.
     fn of(group: GroupId, entry: &Entry) -> Option<Self> {
-        let (at, mut bytes) = (entry.header().timestamp(), entry.payload().len() + ENTRY_BYTES);
+        let at = entry.header().timestamp();
+        let mut bytes = entry.payload().len() + ENTRY_BYTES;
         let mut cached = |body: Blob| {
             bytes += expanded_bytes(&body);
             let Some(command) = EventsCommand::decode_append(body.as_slice()) else {

@@ -49,7 +49,8 @@ struct Walk<R> {
 
 /// Returns the result of each event. `target` is their partition by the cached layout.
 pub(crate) fn route<E: Routed>(cx: &mut Context<'_>, target: &Partition, events: &E) -> Step<Vec<E::Result>> {
-    let (mut original, mut results) = (target.position(), Vec::new());
+    let mut original = target.position();
+    let mut results = Vec::new();
     while let Some(parent) = target.topic.layout.parent(original) {
         original = parent;
     }

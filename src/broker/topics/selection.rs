@@ -15,7 +15,8 @@ use crate::task::{Context, Step};
 pub(crate) fn partition(cx: &mut Context<'_>, id: i32) -> Step<Partition> {
     let unknown = || Refused::no_partition(id);
     let id = u32::try_from(id).map_err(|_| unknown())?;
-    let (number, position) = (id / PARTITIONS_MAX, id % PARTITIONS_MAX);
+    let number = id / PARTITIONS_MAX;
+    let position = id % PARTITIONS_MAX;
     let topic = match cx.once(|shared| shared.catalog.by_number(number).cloned())? {
         Some(topic) if position < topic.topic.partitions => Some(topic),
         // The topic or the partition may be newer than the cache.

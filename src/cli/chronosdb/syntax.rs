@@ -38,7 +38,8 @@ pub(super) fn parse(
     variables: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<Parsed, String> {
     let arguments = arguments.map(utf8).collect::<Result<Vec<_>, _>>()?;
-    let (mut arguments, mut values) = (arguments.iter().map(String::as_str), Values::default());
+    let mut arguments = arguments.iter().map(String::as_str);
+    let mut values = Values::default();
     while let Some(argument) = arguments.next() {
         let (name, inline) = match split(argument) {
             _ if argument == "--" && arguments.len() == 0 => break,

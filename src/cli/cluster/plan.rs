@@ -45,7 +45,8 @@ pub(super) fn show(nodes: &NodesArgs, lists_groups: bool) -> anyhow::Result<Answ
 }
 
 pub(super) fn summary(report: &PlacementReport) -> String {
-    let (groups, replicas) = (counted(report.groups.len(), "group"), counted(report.replicas, "replica"));
+    let groups = counted(report.groups.len(), "group");
+    let replicas = counted(report.replicas, "replica");
     let state = match report.moves.len() {
         0 if report.settled && is_short(report) => {
             return format!("blocked: not all of {groups} have {replicas} on active nodes");

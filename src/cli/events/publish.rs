@@ -151,8 +151,9 @@ async fn publish_one(
     } else {
         (events.publish(event).await?, 0)
     };
-    let (partition, offset, due_ms) =
-        (published.partition, published.offset, published.due_ms.unwrap_or_default());
+    let partition = published.partition;
+    let offset = published.offset;
+    let due_ms = published.due_ms.unwrap_or_default();
     let mut json = json!({
         "id": id, "status": if published.is_duplicate { "duplicate" } else { "accepted" },
         "partition": partition, "offset": offset, "due": due_ms, "replaced": replaced,

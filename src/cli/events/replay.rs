@@ -153,7 +153,8 @@ fn shown(replayed: &pb::ReplayEvent) -> Answer {
     });
     put_payload(&event.payload, &mut json);
     let payload = hanging(&text(&event.payload));
-    let (due, ready) = (time(event.schedule_ts), replayed.replay_offset);
+    let due = time(event.schedule_ts);
+    let ready = replayed.replay_offset;
     Answer {
         text: format!("{due} {}:{ready} {} {payload}", event.partition_id, escape_line(&event.message_id)),
         json,

@@ -131,7 +131,8 @@ fn shown(delivery: &pb::Delivery, is_one_topic: bool) -> Answer {
         "offset": event.offset, "attempt": delivery.attempt, "delivery_id": delivery.delivery_id, "meta": event.meta,
     });
     put_payload(&event.payload, &mut json);
-    let (id, payload) = (escape_line(&event.message_id), hanging(&text(&event.payload)));
+    let id = escape_line(&event.message_id);
+    let payload = hanging(&text(&event.payload));
     let topic = if is_one_topic { String::new() } else { format!("{} ", escape_line(&event.topic)) };
     Answer { text: format!("{} {topic}{id} {payload}{again}", time(event.schedule_ts)), json }
 }

@@ -59,7 +59,8 @@ pub(crate) fn with_tip(mut error: clap::Error, root: &Command, arguments: &[OsSt
     let takes =
         |id: &str| path.iter().flat_map(|command| command.get_arguments()).any(|arg| arg.get_id() == id);
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
-    let (flag, subcommand) = (context(ContextKind::InvalidArg), context(ContextKind::InvalidSubcommand));
+    let flag = context(ContextKind::InvalidArg);
+    let subcommand = context(ContextKind::InvalidSubcommand);
     let tip = match error.kind() {
         ErrorKind::UnknownArgument if flag == "--nodes" && takes("server") => {
             "this command connects to a node's gRPC port (9000 by default): use --server HOST:PORT"

@@ -43,7 +43,8 @@ pub(crate) fn run(args: &HealthArgs) -> (Answer, i32) {
         Health::Degraded => 3,
         Health::Unavailable => 4,
     };
-    let (mut lines, mut groups) = (vec![verdict.to_string()], Vec::new());
+    let mut lines = vec![verdict.to_string()];
+    let mut groups = Vec::new();
     for (_, group) in survey.groups() {
         let protocol = survey.protocol(group.group);
         lines.extend((protocol == Protocol::Raft).then(|| raft_line(group)));

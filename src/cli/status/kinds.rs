@@ -25,7 +25,8 @@ pub(crate) type Kinds = BTreeMap<u32, &'static str>;
 /// Asks one holder of each group for its kind, preferably a ready one.
 pub(crate) fn of(survey: &Survey) -> Kinds {
     let mut kinds = Kinds::new();
-    let (mut nodes, mut asked) = (Vec::from_iter(survey.own()), BTreeSet::new());
+    let mut nodes = Vec::from_iter(survey.own());
+    let mut asked = BTreeSet::new();
     nodes.sort_by_key(|(_, report)| !report.ready);
     for (address, report) in nodes {
         let groups: Vec<u32> =
@@ -47,11 +48,13 @@ fn probe(
     groups: Vec<u32>,
     kinds: &mut Kinds,
 ) -> anyhow::Result<()> {
-    let (start, reads) = (Instant::now(), reads());
+    let start = Instant::now();
+    let reads = reads();
     let mut reader = Reader::connect_over(connector.clone(), address, TIMEOUT)?;
     for group in groups {
         for (number, (_, read)) in (0..).zip(&reads) {
-            let (group, body) = (GroupId::new(group), Blob::from(codec::encode(read)));
+            let group = GroupId::new(group);
+            let body = Blob::from(codec::encode(read));
             reader.ask(&Query { number, group, about: About::State, body, freshness: Freshness::Stale })?;
         }
         let mut answers = BTreeMap::new();

@@ -19,7 +19,8 @@ pub(crate) fn run(nodes: &NodesArgs, output: Format) -> anyhow::Result<Answer> {
         }
     })?;
     warn_of_unanswered(&survey, nodes);
-    let (groups, kinds) = (survey.groups(), kinds::of(&survey));
+    let groups = survey.groups();
+    let kinds = kinds::of(&survey);
 
     // The membership records a peer address only for nodes that were added after the bootstrap.
     let has_added =
@@ -40,12 +41,15 @@ pub(crate) fn run(nodes: &NodesArgs, output: Format) -> anyhow::Result<Answer> {
         "address",
     ];
     let header = header.into_iter().chain(has_added.then_some("peer address"));
-    let (mut rows, mut json) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut json = Vec::new();
     for (primary, group) in groups {
-        let (kind, protocol) = (kinds.get(&group.group), survey.protocol(group.group));
+        let kind = kinds.get(&group.group);
+        let protocol = survey.protocol(group.group);
         let mut members = Vec::new();
         for member @ MemberReport { node, votes, address, acknowledged } in &group.members {
-            let (is_up, requests) = (survey.is_up(*node), survey.address_of(*node));
+            let is_up = survey.is_up(*node);
+            let requests = survey.address_of(*node);
             let row = [
                 group.group.to_string(),
                 or_dash(kind),

@@ -44,9 +44,12 @@ pub(crate) struct StatusArgs {
 /// Returns the answer, and true if any node answered.
 pub(crate) fn run(args: &StatusArgs) -> (Answer, bool) {
     let survey = map::survey(&args.nodes);
-    let (verdict, kinds) = (Verdict::of(&survey), kinds::of(&survey));
+    let verdict = Verdict::of(&survey);
+    let kinds = kinds::of(&survey);
     // Long messages go below the table, where they widen no column.
-    let (mut rows, mut notes, mut json) = (Vec::new(), Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut notes = Vec::new();
+    let mut json = Vec::new();
     for (address, answer) in survey.answers.iter().take(args.nodes.nodes.len()) {
         let mut element = match answer {
             Ok(report) => {

@@ -115,7 +115,8 @@ impl Verdict {
 
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (word, problems) = (self.health.word(), self.problems.join("; "));
+        let word = self.health.word();
+        let problems = self.problems.join("; ");
         let up = format!("{} of {} up", self.nodes - self.down.len(), counted(self.nodes, "node"));
         match (self.health, self.groups) {
             _ if self.nodes == 0 => write!(f, "{word}: {problems}"),

@@ -89,7 +89,9 @@ impl Gateway {
     }
 
     pub(super) async fn connect(&self) -> Result<Channel, String> {
-        let (address, tls, refusal) = (self.address.clone(), self.tls.clone(), self.refusal.clone());
+        let address = self.address.clone();
+        let tls = self.tls.clone();
+        let refusal = self.refusal.clone();
         let headers = self.headers.clone();
         let dialling =
             service_fn(move |_| dial(address.clone(), tls.clone(), headers.clone(), refusal.clone()));

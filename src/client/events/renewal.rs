@@ -62,7 +62,8 @@ impl Renewal {
         if self.releases && !lock(&self.followed).insert(delivered.message().delivery_id.clone()) {
             return Buffered(Arc::default());
         }
-        let (receipt, settled) = (delivered.receipt(), delivered.watch_settlement());
+        let receipt = delivered.receipt();
+        let settled = delivered.watch_settlement();
         let slot = Arc::new(Mutex::new(Some(delivered)));
         let period = Duration::from_millis(ack_timeout_ms) / RENEWALS_PER_TIMEOUT;
         tokio::spawn(self.clone().follow(receipt, Arc::downgrade(&slot), settled, period));

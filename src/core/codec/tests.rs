@@ -38,7 +38,9 @@ proptest! {
         pieces in prop::collection::vec(1..40_usize, 1..40),
     ) {
         let whole: Vec<u8> = frames.iter().flat_map(|(kind, body)| framed(*kind, body)).collect();
-        let (mut stream, mut found, mut at) = (BytesMut::new(), Vec::new(), 0);
+        let mut stream = BytesMut::new();
+        let mut found = Vec::new();
+        let mut at = 0;
         let mut sizes = pieces.iter().cycle();
         while at < whole.len() {
             let end = (at + sizes.next().copied().unwrap_or(1)).min(whole.len());

@@ -137,7 +137,8 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let (before, upper) = insert(&mut self.root, key, value, true);
         if let Some((at, upper)) = upper {
-            let (keys, children) = (Vec::from([at]), Vec::from([Arc::clone(&self.root), upper]));
+            let keys = Vec::from([at]);
+            let children = Vec::from([Arc::clone(&self.root), upper]);
             self.root = Arc::new(Node::Branch { keys, children });
         }
         self.len += usize::from(before.is_none());
@@ -223,7 +224,8 @@ fn insert<K: Ord + Clone, V: Clone>(
             Err(place) => {
                 // Split at the end when appending, so that ascending keys leave full leaves.
                 let half = if place == NODE_MAX { NODE_MAX } else { NODE_MAX / 2 };
-                let (mut upper_keys, mut upper_values) = (keys.split_off(half), values.split_off(half));
+                let mut upper_keys = keys.split_off(half);
+                let mut upper_values = values.split_off(half);
                 keys.shrink_to_fit();
                 values.shrink_to_fit();
                 if is_last && place == NODE_MAX {
@@ -324,7 +326,8 @@ fn join<K: Clone, V: Clone>(keys: &mut Vec<K>, children: &mut Vec<Arc<Node<K, V>
         (false, true) => place - 1,
         (false, false) => return,
     };
-    let (at, upper) = (keys.remove(lower), children.remove(lower + 1));
+    let at = keys.remove(lower);
+    let upper = children.remove(lower + 1);
     match (Arc::make_mut(&mut children[lower]), Arc::unwrap_or_clone(upper)) {
         (Node::Leaf { keys, values }, Node::Leaf { keys: more, values: others }) => {
             keys.reserve_exact(more.len());

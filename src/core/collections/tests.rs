@@ -57,7 +57,8 @@ fn moves() -> impl Strategy<Value = Vec<Move>> {
 /// results match and that earlier clones are unchanged.
 macro_rules! follow_the_model {
     ($map:expr, $acts:expr, $key:expr, $last:expr) => {{
-        let (mut map, mut model) = ($map, BTreeMap::new());
+        let mut map = $map;
+        let mut model = BTreeMap::new();
         let mut kept = Vec::new();
         for act in $acts {
             match act {
@@ -98,7 +99,8 @@ struct Spread(u128);
 
 impl Spread {
     fn of(key: u16) -> Self {
-        let (high, low) = (u128::from(key / 100), u128::from(key % 100));
+        let high = u128::from(key / 100);
+        let low = u128::from(key % 100);
         Self(if key == 399 { u128::MAX } else { high << 90 | low })
     }
 }
@@ -141,7 +143,8 @@ proptest! {
 
     #[test]
     fn a_radix_map_of_many_levels_grows_and_shrinks_as_its_model(runs in prop::collection::vec(run(), 1..8)) {
-        let (mut map, mut model) = (RadixMap::default(), BTreeMap::new());
+        let mut map = RadixMap::default();
+        let mut model = BTreeMap::new();
         for (value, run) in runs.iter().enumerate() {
             map.prefetch(run);
             for key in run {
@@ -189,7 +192,8 @@ proptest! {
     fn an_interval_set_matches_its_model(
         acts in prop::collection::vec((0_u8..5, 0_u64..60), 0..400),
     ) {
-        let (mut set, mut model) = (IntervalSet::default(), BTreeSet::new());
+        let mut set = IntervalSet::default();
+        let mut model = BTreeSet::new();
         for (act, number) in acts {
             // Also cover the numbers up to `u64::MAX`.
             let number = if number > 55 { u64::MAX - 59 + number } else { number };
@@ -247,7 +251,8 @@ proptest! {
 
     #[test]
     fn a_chunked_deque_matches_its_model(acts in moves()) {
-        let (mut queue, mut model) = (ChunkedDeque::default(), VecDeque::new());
+        let mut queue = ChunkedDeque::default();
+        let mut model = VecDeque::new();
         for act in acts {
             match act {
                 Move::Append(count) => (0..count).for_each(|item| {

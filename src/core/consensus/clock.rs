@@ -81,7 +81,8 @@ impl ClusterClock {
         trust: Trust,
     ) -> Option<Interval> {
         let unheard = Interval { from: Timestamp::default(), to: Timestamp::default() };
-        let (mut heard, mut clocks) = ([unheard; VOTERS_MAX], 0);
+        let mut heard = [unheard; VOTERS_MAX];
+        let mut clocks = 0;
         for source in voters.iter().take(VOTERS_MAX).filter_map(|voter| self.source(now, *voter, me, trust)) {
             heard[clocks] = source;
             clocks += 1;
@@ -132,7 +133,8 @@ impl Interval {
     /// Returns `wall` if it lies within the interval. Otherwise the majority outvotes that clock,
     /// and the result is the interval's midpoint.
     pub fn time(&self, wall: Wall) -> Timestamp {
-        let (shown, Self { from, to }) = (Timestamp::from_nanos(wall.as_nanos()), *self);
+        let shown = Timestamp::from_nanos(wall.as_nanos());
+        let Self { from, to } = *self;
         if (from..=to).contains(&shown) {
             return shown;
         }

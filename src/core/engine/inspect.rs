@@ -145,9 +145,11 @@ pub fn inspect(mut read: impl FnMut(FileId) -> Option<ReadFile>) -> Result<Inspe
     }
     let flushes = reader.describe();
     let assembled = reader.assemble(&mut NoMarks);
-    let (findings, logs) = (assembled.findings, assembled.read.map(|read| read.groups));
+    let findings = assembled.findings;
+    let logs = assembled.read.map(|read| read.groups);
     let witnessed = body.all_witnessed();
-    let (identity, boot) = (body.identity, body.boots.last());
+    let identity = body.identity;
+    let boot = body.boots.last();
     let damaged_copies = damaged_copies(&manifest.bytes);
     Ok(Inspection {
         identity,

@@ -312,7 +312,8 @@ impl Scrub {
         ids: &mut impl FnMut() -> DiskOpId,
         out: &mut DiskOut<'_>,
     ) {
-        let (id, bytes) = (ids(), u32::try_from(unit.bytes).unwrap_or(u32::MAX));
+        let id = ids();
+        let bytes = u32::try_from(unit.bytes).unwrap_or(u32::MAX);
         out.push(DiskOp::Read { id, file: unit.file, offset: unit.offset, bytes });
         self.reading = Some(Reading { id, what });
     }
@@ -465,7 +466,8 @@ impl<'a> Live<'a> {
 
     /// Returns the unit for one copy of the current manifest.
     fn copy(&self, copy: u64) -> Option<Unit> {
-        let (target, bytes) = (Target::Manifest, u64_of(COPY_BYTES));
+        let target = Target::Manifest;
+        let bytes = u64_of(COPY_BYTES);
         (copy < u64_of(PLACES)).then(|| Unit {
             place: Place { target, at: copy },
             file: FileId::Manifest,

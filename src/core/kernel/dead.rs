@@ -308,7 +308,9 @@ mod tests {
         let mut all = DeadSideEffects::default();
         let why = Blob::from(vec![1; 4096]);
         (1..=600).for_each(|number| all.put(Dead { why: why.clone(), ..dead(number, 0) }, &mut NoMarks));
-        let (mut after, mut seen, mut pages) = (None, Vec::new(), 0);
+        let mut after = None;
+        let mut seen = Vec::new();
+        let mut pages = 0;
         loop {
             let page = list(&all, after);
             assert_eq!((page.count, page.dropped), (600, 0));

@@ -66,8 +66,12 @@ impl<A: ChrApplication> Executor<A> {
         let state = application.genesis(&init);
         let sessions = SessionMap::new(init.sessions_max, SESSION_BYTES_MAX);
         let digest = init.genesis().hash();
-        let (outbox, skipped, skips) = (Outbox::default(), BTreeSet::new(), BTreeSet::new());
-        let (schema, applied, guard) = (Schema::FIRST, Op::GENESIS, Guard::NONE);
+        let outbox = Outbox::default();
+        let skipped = BTreeSet::new();
+        let skips = BTreeSet::new();
+        let schema = Schema::FIRST;
+        let applied = Op::GENESIS;
+        let guard = Guard::NONE;
         let membership = Membership::founding(&init);
         Self {
             application,
@@ -125,7 +129,8 @@ impl<A: ChrApplication> Executor<A> {
         executed: &mut Vec<Executed>,
         marks: &mut dyn Marks,
     ) -> Result<(), Halt> {
-        let (op, timestamp) = (entry.op(), entry.header().timestamp());
+        let op = entry.op();
+        let timestamp = entry.header().timestamp();
         assert!(op == self.applied.next(), "entries are applied in order: {op} after {}", self.applied);
         let first = executed.len();
         match entry.header().kind() {
@@ -242,7 +247,9 @@ impl<A: ChrApplication> Executor<A> {
         if to <= self.schema {
             return Ok(());
         }
-        let (application, state, from) = (&self.application, &mut self.state, self.schema);
+        let application = &self.application;
+        let state = &mut self.state;
+        let from = self.schema;
         let ran = self.guard.run(&mut || application.migrate(state, from, to));
         let panicked = |what| format!("the application panicked on its way to schema {to}: {what}");
         ran.map_err(|what| Halt { place, skippable: true, what: panicked(what) })?;
@@ -317,7 +324,8 @@ impl<A: ChrApplication> Executor<A> {
         op: Op,
         request: A::QueryRequest,
     ) -> Result<A::QueryResponse, String> {
-        let (mut request, mut response) = (Some(request), None);
+        let mut request = Some(request);
+        let mut response = None;
         let ran = self.guard.run(&mut || {
             let mut ctx = QueryContext { op };
             response = request.take().map(|request| self.application.query(state, request, &mut ctx));
@@ -524,9 +532,12 @@ impl<A: ChrApplication> Executor<A> {
         }
         let halt = |what| Halt { place, skippable: true, what };
         let first = self.outbox.emitted_at(op);
-        let (group, emitted) = (&self.init, Emitted { first, side_effects: Vec::new() });
+        let group = &self.init;
+        let emitted = Emitted { first, side_effects: Vec::new() };
         let mut ctx = ApplyContext { group, op, index, timestamp, schema: self.schema, emitted };
-        let (application, state, mut answer) = (&self.application, &mut self.state, None);
+        let application = &self.application;
+        let state = &mut self.state;
+        let mut answer = None;
         let ran = self.guard.run(&mut || answer = Some(application.apply(state, event, &mut ctx)));
         ran.map_err(|what| halt(format!("the application panicked: {what}")))?;
         let emitted = ctx.emitted.side_effects;

@@ -47,7 +47,8 @@ notation_struct!("attempt" => Attempt { id, place, number, token, side_effect })
 impl Attempt {
     fn next(init: &GroupInit, place: Place, intent: &Intent, token: FencingToken) -> Self {
         let number = intent.failures + 1;
-        let (id, side_effect) = (SideEffectId::of(init, place), intent.side_effect.clone());
+        let id = SideEffectId::of(init, place);
+        let side_effect = intent.side_effect.clone();
         Self { id, place, number, token, side_effect }
     }
 }
@@ -204,7 +205,8 @@ impl SideEffectManager {
                 self.schedule(now, place, intent);
             }
         }
-        let (mut recorded, mut again) = (Vec::new(), Vec::new());
+        let mut recorded = Vec::new();
+        let mut again = Vec::new();
         self.leases.settle(outbox, &mut recorded, &mut again);
         self.replies.extend(recorded.into_iter().map(|caller| (caller, Recorded::Yes)));
         for place in again {

@@ -214,7 +214,8 @@ impl Outbox {
             SideEffectOutcome::Done(_) if redriven.is_some() => marks.hit(Mark::RedrivenDone),
             SideEffectOutcome::Done(_) => {}
             SideEffectOutcome::GivenUp { attempts, why } => {
-                let (attempts, why) = (*attempts, why.clone());
+                let attempts = *attempts;
+                let why = why.clone();
                 self.dead.put(Dead { id, place, since: op, side_effect, attempts, why }, marks);
             }
         }

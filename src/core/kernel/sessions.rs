@@ -56,7 +56,8 @@ impl SessionMap {
     /// Creates an empty map with these limits. The last session is never evicted for its size.
     pub(in crate::kernel) fn new(sessions_max: u32, bytes_max: u64) -> Self {
         assert!(sessions_max > 0, "sessions_max must be at least 1");
-        let (sessions, by_use) = (PersistentMap::default(), PersistentMap::default());
+        let sessions = PersistentMap::default();
+        let by_use = PersistentMap::default();
         Self { sessions_max, bytes_max, bytes: 0, sessions, by_use }
     }
 

@@ -116,10 +116,14 @@ impl<A: ChrApplication> SnapshotWriter<A> {
 
     fn head(&self) -> SnapshotHead {
         let Executor { schema, sessions, outbox, digest, skipped, membership, .. } = &self.frozen;
-        let (sessions, intents) = (u64_of(sessions.len()), u64_of(outbox.len()));
-        let (dead, dropped) = (u64_of(outbox.dead().len()), outbox.dead().dropped());
+        let sessions = u64_of(sessions.len());
+        let intents = u64_of(outbox.len());
+        let dead = u64_of(outbox.dead().len());
+        let dropped = outbox.dead().dropped();
         let skipped = skipped.iter().copied().collect();
-        let (schema, digest, last) = (*schema, *digest, self.last);
+        let schema = *schema;
+        let digest = *digest;
+        let last = self.last;
         let membership = membership.clone();
         SnapshotHead { schema, last, digest, membership, sessions, intents, dead, dropped, skipped }
     }

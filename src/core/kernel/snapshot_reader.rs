@@ -74,7 +74,8 @@ impl<A: ChrApplication> SnapshotReader<A> {
     /// # Errors
     /// [`SnapshotError`] if an incompatible build wrote the snapshot.
     pub fn advance(mut self, prefix: &[u8], bytes: usize) -> Result<Self, SnapshotError> {
-        let (mut reader, end) = (ByteReader::new(&prefix[self.offset..]), self.offset.saturating_add(bytes));
+        let mut reader = ByteReader::new(&prefix[self.offset..]);
+        let end = self.offset.saturating_add(bytes);
         while self.offset < end
             && let Ok(piece) = take_piece(&mut reader)
         {
@@ -92,7 +93,8 @@ impl<A: ChrApplication> SnapshotReader<A> {
         let Self { mut executor, head, offset } = self.advance(snapshot, usize::MAX)?;
         let head = head.filter(|head| [head.sessions, head.intents, head.dead] == [0; 3]);
         let head = head.filter(|_| offset == snapshot.len()).ok_or(SnapshotError::Truncated)?;
-        let (dead, schema) = (executor.outbox.dead_mut(), head.schema);
+        let dead = executor.outbox.dead_mut();
+        let schema = head.schema;
         dead.restore_dropped(head.dropped);
         executor.membership = head.membership;
         executor.schema = schema;
@@ -127,7 +129,8 @@ impl<A: ChrApplication> SnapshotReader<A> {
 
 fn read_head<A: ChrApplication>(piece: &[u8]) -> Result<SnapshotHead, SnapshotError> {
     let head: SnapshotHead = codec::decode(piece)?;
-    let (schema, known) = (head.schema, A::SCHEMA);
+    let schema = head.schema;
+    let known = A::SCHEMA;
     if schema > known {
         let why = alloc::format!("the snapshot has schema {schema}; this build knows {known}");
         return Err(SnapshotError::Schema(why));

@@ -274,7 +274,8 @@ fn a_snapshot_holds_pending_side_effects_and_their_failure_counts() {
     };
     assert_eq!(pending(&restored), pending(&before));
 
-    let (whole, mut reader) = (snapshot.as_slice(), super::SnapshotReader::new(Emitter, init()));
+    let whole = snapshot.as_slice();
+    let mut reader = super::SnapshotReader::new(Emitter, init());
     for end in 0..whole.len() {
         reader = reader.advance(&whole[..end], 1).expect("a prefix may end anywhere");
     }
@@ -461,7 +462,9 @@ fn event(op: u64, index: u32) -> EventPlace {
 }
 
 fn emits(count: u8) -> Command {
-    let (client, session, number) = (ClientId::new(1), SessionId::new(1), RequestNumber::new(1));
+    let client = ClientId::new(1);
+    let session = SessionId::new(1);
+    let number = RequestNumber::new(1);
     Command { client, session, number, body: Blob::from(vec![count, 0]) }
 }
 

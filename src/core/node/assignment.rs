@@ -77,7 +77,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let Some(assignment) = running.assignment.as_ref().filter(|_| running.amnesia.is_none()) else {
             return;
         };
-        let (wanted, stored) = (assignment.version, self.engine.assignment_version());
+        let wanted = assignment.version;
+        let stored = self.engine.assignment_version();
         if running.storing.take_if(|version| *version == stored).is_some() {
             self.start_stored_groups(effects);
         } else if wanted > stored && self.engine.can_assign() {

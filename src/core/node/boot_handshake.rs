@@ -203,7 +203,8 @@ impl<A: ChrApplication> Running<A> {
             self.heartbeats.add_peer(node, engine.witnessed(node));
         }
         let is_outside = self.groups.iter().any(|group| group.replica.is_outside());
-        let (groups, waiting) = (&self.groups, &self.waiting);
+        let groups = &self.groups;
+        let waiting = &self.waiting;
         let is_kept = |peer| {
             is_outside
                 || groups.iter().any(|group| group.replica.membership().concerns(peer))

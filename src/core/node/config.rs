@@ -63,7 +63,8 @@ impl NodeConfig {
         if let Some((name, _)) = bounds.into_iter().find(|(_, bound)| *bound == 0) {
             return Err(NodeConfigError::Zero { name });
         }
-        let (found, least) = (self.engine.flush_bytes_max, flush_bytes_least(limits));
+        let found = self.engine.flush_bytes_max;
+        let least = flush_bytes_least(limits);
         if u64::from(found) < least { Err(NodeConfigError::Flush { found, least }) } else { Ok(()) }
     }
 }

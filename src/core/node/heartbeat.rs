@@ -413,7 +413,8 @@ impl ClockBeat {
     /// clock paused meanwhile, as on a suspended machine, because the round-trip time is then
     /// unknown.
     fn sample(&self, now: Monotonic) -> Option<ClockSample> {
-        let (away, held) = (now.since(self.returned).as_nanos(), self.held.as_nanos());
+        let away = now.since(self.returned).as_nanos();
+        let held = self.held.as_nanos();
         if held > away.saturating_add(held / HELD_OFF_ONE_IN) {
             return None;
         }
@@ -522,7 +523,8 @@ mod tests {
 
     #[test]
     fn an_acknowledged_group_is_reported_again_in_a_new_epoch_or_on_request() {
-        let (mut a, mut b) = (node(7, B, known(3, 40)), node(3, A, known(7, 5)));
+        let mut a = node(7, B, known(3, 40));
+        let mut b = node(3, A, known(7, 5));
         let (group, commit, head, released, complete_to) = Default::default();
         let mut reports = |a: &mut Heartbeats, epoch| {
             hear(a, B, &beat_of(&mut b, A, 40));

@@ -481,7 +481,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
 
     fn on_request(&mut self, route: Route, request: Request, effects: &mut NodeEffects) {
         let refused = |request: &Request, answer: Answer| {
-            let (client, number) = (request.command.client, request.command.number);
+            let client = request.command.client;
+            let number = request.command.number;
             NodeEffect::Reply { route, reply: Reply { group: request.group, client, number, answer } }
         };
         match &mut self.lifecycle {
@@ -631,7 +632,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         let group = &mut running.groups[index];
         group.settle(effects, &mut self.marks);
         self.block_reads.note(group);
-        let (when, is_mute) = ((self.now.monotonic, pace(&self.config)), running.amnesia.is_some());
+        let when = (self.now.monotonic, pace(&self.config));
+        let is_mute = running.amnesia.is_some();
         group.start_due_side_effects(when, is_mute, effects, &mut self.marks);
         if group.replica.waits_to_vote() {
             self.start_new_voters(effects);

@@ -384,7 +384,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             self.marks.hit(Mark::QueriesFull);
             return Err(QueryAnswer::Busy);
         }
-        let (number, now) = (query.number, self.now.monotonic);
+        let number = query.number;
+        let now = self.now.monotonic;
         let purpose = match query.freshness {
             Freshness::Awaited { patience } => {
                 Purpose::Poll { until: now.after(patience.min(LONG_POLL_TIMEOUT_MAX)) }
@@ -435,7 +436,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// Rejects linearizable queries that no quorum confirmed in time, and answers expired long
     /// polls from the current state.
     pub(super) fn expire_queries(&mut self, effects: &mut NodeEffects) {
-        let (now, patience) = (self.now.monotonic, self.config.timeouts.abdicate);
+        let now = self.now.monotonic;
+        let patience = self.config.timeouts.abdicate;
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
         let mut reading = Vec::new();
         for group in &mut running.groups {

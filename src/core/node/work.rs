@@ -18,7 +18,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             Lifecycle::NotStarted | Lifecycle::Recovering | Lifecycle::Running(_) => Some(WorkAnswer::Busy),
         };
         if self.amnesia().is_none() {
-            let (now, pace) = (self.now.monotonic, pace(&self.config));
+            let now = self.now.monotonic;
+            let pace = pace(&self.config);
             self.with_group(group, effects, |group, ctx| {
                 answer = group.work((now, pace), Caller { route: route.0, number }, wish, ctx.marks);
             });

@@ -90,7 +90,8 @@ impl<A: ChrApplication + Copy> Cluster<A> {
     /// Like `of`, with `joining` more nodes that are not members yet.
     pub fn with_joining(application: A, kind: &str, count: u64, joining: u64) -> Self {
         let nodes = |from: u64, to: u64| (from..=to).map(NodeId::new).collect::<Vec<_>>();
-        let (voters, joining) = (nodes(1, count), nodes(count + 1, count + joining));
+        let voters = nodes(1, count);
+        let joining = nodes(count + 1, count + joining);
         Self::on_disks(application, formatted_disks(&voters, kind, &joining, None))
     }
 

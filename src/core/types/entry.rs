@@ -256,7 +256,8 @@ impl EntryHeader {
             &self.payload_bytes.to_le_bytes(),
             &[self.kind.code()],
         ];
-        let (mut layout, mut at) = ([0; ENTRY_HEADER_BYTES], 0);
+        let mut layout = [0; ENTRY_HEADER_BYTES];
+        let mut at = 0;
         for field in fields {
             layout[at..at + field.len()].copy_from_slice(field);
             at += field.len();
@@ -275,7 +276,8 @@ impl EntryHeader {
         if Hash::of(reader.rest()) != hash {
             return Err(EntryError::HeaderHash);
         }
-        let (parent, payload_hash) = (Hash::from_bytes(reader.array()?), Hash::from_bytes(reader.array()?));
+        let parent = Hash::from_bytes(reader.array()?);
+        let payload_hash = Hash::from_bytes(reader.array()?);
         if reader.array()? != UNUSED {
             return Err(EntryError::Unused);
         }
@@ -352,7 +354,9 @@ impl Entry {
         payload: Bytes,
     ) -> Self {
         let payload_bytes = length_field(&payload);
-        let (group, op, hash) = (parent.group, parent.op.next(), Hash::of(&payload));
+        let group = parent.group;
+        let op = parent.op.next();
+        let hash = Hash::of(&payload);
         let header = EntryHeader::seal(group, kind, view, op, timestamp, hash, parent.hash, payload_bytes);
         Self { header, payload }
     }
@@ -371,7 +375,8 @@ impl Entry {
         (group, view, op): (GroupId, View, Op),
         payload: Bytes,
     ) -> Self {
-        let (hash, bytes) = (Hash::of(&payload), length_field(&payload));
+        let hash = Hash::of(&payload);
+        let bytes = length_field(&payload);
         let header = EntryHeader::seal(group, kind, view, op, Timestamp::default(), hash, Hash::ZERO, bytes);
         Self { header, payload }
     }
@@ -508,7 +513,8 @@ mod text {
             scanner.expect("header{")?;
             let group = scanner.field("group")?;
             let kind: StoredKind = scanner.field("kind")?;
-            let (view, op) = (scanner.field("view")?, scanner.field("op")?);
+            let view = scanner.field("view")?;
+            let op = scanner.field("op")?;
             let timestamp = scanner.field("timestamp")?;
             let payload_hash: Hash = scanner.field("payload_hash")?;
             let payload_bytes = scanner.field("payload_bytes")?;

@@ -28,7 +28,8 @@ impl Hash {
     pub fn of_pieces(pieces: &[&[u8]]) -> Self {
         // Setting up a hasher takes about as long as hashing one block.
         if pieces.iter().map(|piece| piece.len()).sum::<usize>() <= JOINED_BYTES_MAX {
-            let (mut joined, mut end) = ([0; JOINED_BYTES_MAX], 0);
+            let mut joined = [0; JOINED_BYTES_MAX];
+            let mut end = 0;
             for piece in pieces {
                 joined[end..end + piece.len()].copy_from_slice(piece);
                 end += piece.len();

@@ -474,7 +474,8 @@ impl CatalogState {
             CatalogCommand::Create { name, partitions, config } => self.create(name, partitions, config),
             CatalogCommand::Alter { name, config } => {
                 let topic = self.topic(name)?;
-                let (revision, is_paused) = (topic.config.revision + 1, topic.config.is_paused);
+                let revision = topic.config.revision + 1;
+                let is_paused = topic.config.is_paused;
                 topic.config = TopicConfig { revision, is_paused, ..config };
                 Ok(topic.clone())
             }
@@ -559,7 +560,8 @@ impl CatalogState {
         if layout != Layout::default() {
             self.layouts.insert(self.last_number, layout);
         }
-        let (config, endpoints) = (TopicConfig { revision: 1, ..config }, Vec::new());
+        let config = TopicConfig { revision: 1, ..config };
+        let endpoints = Vec::new();
         let topic = Topic { number: self.last_number, partitions, config, endpoints, is_going: false };
         self.topics.insert(name, topic.clone());
         topic

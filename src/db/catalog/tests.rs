@@ -107,7 +107,8 @@ fn an_endpoint_keeps_the_original_options_of_its_consumer_group() {
 #[test]
 fn deleting_a_topic_removes_its_partitions_and_never_reuses_its_number() {
     let mut state = CatalogState::default();
-    let (name, config) = ("a".to_string(), TopicConfig::default());
+    let name = "a".to_string();
+    let config = TopicConfig::default();
     let made = state.create(name.clone(), 1, config.clone()).expect("a new topic");
     let remove = |number| CatalogCommand::Remove { name: "a".to_string(), number };
     let unknown = Err(CatalogError::UnknownTopic(name.clone()));
@@ -138,7 +139,9 @@ fn a_snapshot_in_slices_gives_the_same_state() {
     for number in 0..2000 {
         state.create(format!("topic-{number}"), 1, TopicConfig::default()).expect("a new topic");
     }
-    let (mut restored, mut cursor, mut slices) = (CatalogState::default(), Some(Cursor::START), 0);
+    let mut restored = CatalogState::default();
+    let mut cursor = Some(Cursor::START);
+    let mut slices = 0;
     while let Some(from) = cursor {
         let mut slice = alloc::vec::Vec::new();
         cursor = Catalog.snapshot(&state, from, &mut slice);

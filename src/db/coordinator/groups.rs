@@ -25,11 +25,13 @@ impl Coordinator {
         now: Timestamp,
     ) -> Coordinated {
         check_id(&name)?;
-        let (room, revision) = (self.room_of(&name), self.summary.revision);
+        let room = self.room_of(&name);
+        let revision = self.summary.revision;
         let ticket =
             |member, is_sync| Answer::Waiting(Ticket { group: name.clone(), member, is_sync, revision });
         let known = self.take_group(&name);
-        let (exists, mut group) = (known.is_some(), known.unwrap_or_default());
+        let exists = known.is_some();
+        let mut group = known.unwrap_or_default();
         let members = &mut group.membership;
         if members.state != GroupState::Empty {
             group.used_at = now;

@@ -193,7 +193,9 @@ impl Membership {
     /// Removes the members whose session has ended, or who have missed the deadline of a rebalance.
     pub(super) fn expire(&mut self, now: Timestamp) {
         self.invited.retain(|_, until| *until > now);
-        let (before, is_late, state) = (self.members.len(), self.is_overdue(now), self.state);
+        let before = self.members.len();
+        let is_late = self.is_overdue(now);
+        let state = self.state;
         self.members.retain(|_, member| {
             let keeps_place = state == PreparingRebalance && member.join.member.instance.is_some();
             member.is_waiting || member.expires > now && (!is_late || keeps_place)

@@ -329,7 +329,8 @@ impl Coordinator {
     }
 
     fn index_transaction(&mut self, key: &TransactionKey, known: &Transaction, is_present: bool) {
-        let (value, is_unfinished) = (is_present.then_some(key), known.is_unfinished());
+        let value = is_present.then_some(key);
+        let is_unfinished = known.is_unfinished();
         let is_outcome = !is_unfinished && matches!(key, TransactionKey::Named(_));
         index(
             &mut self.timers,

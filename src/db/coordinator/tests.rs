@@ -28,7 +28,8 @@ impl Rig {
     /// Also checks that a snapshot which resumes after each row restores the state and its indexes.
     fn run(&mut self, command: CoordinatorCommand) -> Coordinated {
         let answer = self.state.execute(command, &(), self.now);
-        let (mut copy, mut after) = (Coordinator::default(), None);
+        let mut copy = Coordinator::default();
+        let mut after = None;
         while let Some((key, row)) = self.state.rows_after(after.clone().as_ref()).next() {
             copy.restore(row);
             after = Some(key);
@@ -66,10 +67,8 @@ impl Rig {
     }
 
     fn with_member(instance: Option<&str>) -> (Self, MemberRef) {
-        let (mut rig, member) = (
-            Self::default(),
-            MemberRef { id: "a".into(), instance: instance.map(Into::into), generation: 1 },
-        );
+        let mut rig = Self::default();
+        let member = MemberRef { id: "a".into(), instance: instance.map(Into::into), generation: 1 };
         rig.join(instance, "a").unwrap();
         rig.pass(1);
         rig.group(GroupStep::Sync(member.clone(), vec![("a".into(), Blob::from(vec![7]))])).unwrap();

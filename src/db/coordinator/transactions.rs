@@ -229,7 +229,8 @@ impl Coordinator {
         cluster: &dyn Cluster,
     ) -> Result<(), Error> {
         check_id(&name)?;
-        let (unused, mut room) = (Group::default(), self.room_of(&name));
+        let unused = Group::default();
+        let mut room = self.room_of(&name);
         let group = self.groups.get(&name).unwrap_or(&unused);
         // Clients older than Kafka 2.5 do not name their member.
         if member.generation >= 0 || !member.id.is_empty() {

@@ -231,7 +231,8 @@ mod tests {
         fn alarms_go_off_in_their_order_whatever_runs_they_share(
             toggles in prop::collection::vec((0_u64..2, 0_u32..4, 0_u64..200), 0..600),
         ) {
-            let (mut agenda, mut model) = (Agenda::default(), BTreeSet::new());
+            let mut agenda = Agenda::default();
+            let mut model = BTreeSet::new();
             for (at, group, seq) in toggles {
                 let at = Timestamp::from_nanos(at);
                 let alarm = match group {

@@ -27,7 +27,8 @@ use chronon_core::types::{u64_of, usize_of};
 impl EventsState {
     /// Answers reads in their order. Those after the first `bytes_max` get no runs.
     pub(super) fn read_logs(&self, reads: &[LogRead], bytes_max: u32) -> Vec<LogPage> {
-        let (mut bytes, mut runs) = (u64::from(bytes_max), RUNS_MAX);
+        let mut bytes = u64::from(bytes_max);
+        let mut runs = RUNS_MAX;
         let page = |read: &LogRead| {
             let Some(partition) = self.partition_with(&read.log) else {
                 return LogPage { is_deleted: self.closed.contains_key(&read.log.id), ..LogPage::default() };
@@ -162,7 +163,8 @@ impl EventsState {
         if transaction.is_some_and(|transaction| !self.enrol(transaction, &numbers)) {
             return Ok(EventsAnswer::TransactionOver);
         }
-        let (before, own) = (transaction.is_none().then(|| self.clone()), transaction.unwrap_or(AT_ONCE));
+        let before = transaction.is_none().then(|| self.clone());
+        let own = transaction.unwrap_or(AT_ONCE);
         let mut results: Vec<(Vec<Published>, Vec<Settled>)> = Vec::new();
         let mut has_refusal = false;
         for part in parts {

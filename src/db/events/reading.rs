@@ -60,7 +60,8 @@ impl Partition {
 
     /// Returns the group's open delivery of the event `seq`.
     pub(in crate::events) fn delivery(&self, group: &Group, seq: u64) -> Option<Delivery> {
-        let (open, ready) = (group.open(seq)?, self.backlog.get(seq)?);
+        let open = group.open(seq)?;
+        let ready = self.backlog.get(seq)?;
         Some(Delivery {
             grant: GrantId { op: open.granted, seq },
             attempt: open.attempt,
@@ -82,7 +83,9 @@ impl Partition {
     }
 
     pub(super) fn event_view(&self, named: &Named) -> EventView {
-        let (offset, accepted_at, state) = (named.offset, named.accepted_at, named.fate.seen());
+        let offset = named.offset;
+        let accepted_at = named.accepted_at;
+        let state = named.fate.seen();
         let (open, deliveries) = match named.fate {
             Fate::Scheduled { due_ms } => (self.schedule.get(Slot { due_ms, offset }), Vec::new()),
             Fate::Ready { seq } | Fate::Expired { seq } => {
@@ -117,7 +120,8 @@ impl Partition {
     }
 
     fn group_seen(&self, group: &Group) -> GroupView {
-        let (head, counts) = (&group.head, group.counts());
+        let head = &group.head;
+        let counts = group.counts();
         GroupView {
             name: head.name.clone(),
             options: head.options.clone(),

@@ -487,7 +487,8 @@ fn take(state: &mut EventsState, schema: Schema, row: Row) -> Option<()> {
     state.partitions.may_have_runs |= matches!(row, Row::Cold(_));
     let (last, _) = state.partitions.last()?;
     let last = *last;
-    let (partition, agenda) = (state.partitions.get_mut(&last)?, &mut state.agenda);
+    let partition = state.partitions.get_mut(&last)?;
+    let agenda = &mut state.agenda;
     match row {
         Row::FoldedPartition(_)
         | Row::Partition(_)

@@ -196,7 +196,8 @@ impl Map {
         protocol: impl Into<Option<Protocol>>,
     ) -> Result<Vec<GroupId>, PlacementError> {
         self.transact(|map| {
-            let (before, count) = (map.groups.len(), usize_of(count.into()));
+            let before = map.groups.len();
+            let count = usize_of(count.into());
             let founded = map.found(count, Usage::Dedicated, protocol.into())?;
             ensure(founded.len() == count, map.no_room(before + count)).map(|()| founded)
         })
@@ -222,7 +223,8 @@ impl Map {
 
     /// Returns true if a move stays within the limits of concurrent moves into and out of a node.
     pub(super) fn admits(&self, step: Move, beside: impl Iterator<Item = Move>) -> bool {
-        let (mut into, mut out) = (0, 0);
+        let mut into = 0;
+        let mut out = 0;
         for other in self.moves().map(|(_, other)| other).chain(beside) {
             into += usize::from(step.to.is_some() && other.to == step.to);
             out += usize::from(step.from.is_some() && other.from == step.from);
@@ -248,7 +250,8 @@ impl Map {
     fn change(&mut self, change: Change, partitions: &BTreeMap<GroupId, u32>) -> Done {
         match change {
             Change::Configure { replicas, replicas_per_node, replace_after, move_rate, zones } => {
-                let (before, base) = (self.settings, self.settings.unwrap_or_default());
+                let before = self.settings;
+                let base = self.settings.unwrap_or_default();
                 let settings = Settings {
                     replicas: replicas.unwrap_or(base.replicas),
                     replicas_per_node: replicas_per_node.unwrap_or(base.replicas_per_node),
@@ -340,14 +343,16 @@ impl Map {
 
     /// Checks that the active nodes can hold every group that cannot be retired.
     fn check_room(&self, partitions: &BTreeMap<GroupId, u32>) -> Done {
-        let (nodes, replicas) = (self.active_nodes().count(), self.settings.unwrap_or_default().replicas);
+        let nodes = self.active_nodes().count();
+        let replicas = self.settings.unwrap_or_default().replicas;
         ensure(nodes >= self.replicas(), PlacementError::TooFewNodes { replicas, nodes: u64_of(nodes) })?;
         let groups = self.groups.len() - self.empty_groups(partitions).len();
         ensure(groups * self.replicas() <= nodes * NODE_REPLICAS_MAX, self.no_room(groups))
     }
 
     fn no_room(&self, groups: usize) -> PlacementError {
-        let (replicas, nodes) = (self.settings.unwrap_or_default().replicas, self.active_nodes().count());
+        let replicas = self.settings.unwrap_or_default().replicas;
+        let nodes = self.active_nodes().count();
         PlacementError::NoRoom { groups: u64_of(groups), replicas, nodes: u64_of(nodes) }
     }
 
@@ -461,7 +466,8 @@ impl Map {
     }
 
     fn set_zone(&mut self, node: NodeId, zone: &str) -> Done {
-        let (zone, is_allowed) = (zone.trim(), |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c));
+        let zone = zone.trim();
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         ensure(zone.len() <= ZONE_BYTES_MAX && zone.chars().all(is_allowed), PlacementError::BadZone)?;
         self.node(node)?.zone = zone.to_ascii_lowercase();
         Ok(())

@@ -125,7 +125,8 @@ impl Controller {
 
     /// Returns the next step of a group's move.
     fn advance(&self, now: Monotonic, map: &Map, group: &GroupEntry, seen: &Observation) -> Option<Action> {
-        let (id, begun_in) = (group.init.group, group.members.epoch);
+        let id = group.init.group;
+        let begun_in = group.members.epoch;
         let (_, members) = seen.primaries.get(&id).filter(|(_, members)| members.epoch >= begun_in)?;
         let timeout = map.settings?.replace_after.min(TARGET_SILENCE_MAX);
         let has_failed = |to| {
@@ -184,7 +185,8 @@ fn next_work(map: &Map, seen: &Observation) -> Option<PlacementCommand> {
     if !map.spare_groups(&conditions.partitions).is_empty() {
         return Some(PlacementCommand::Shrink);
     }
-    let (mut begun, mut planned) = (Vec::<(GroupId, Epoch, Move)>::new(), BTreeSet::new());
+    let mut begun = Vec::<(GroupId, Epoch, Move)>::new();
+    let mut planned = BTreeSet::new();
     for (id, step) in plan(map, conditions) {
         let group = &map.groups[&id];
         let is_free = planned.insert(id) && group.moving.is_none();

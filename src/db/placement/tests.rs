@@ -42,7 +42,8 @@ impl Cluster {
         let voters: Vec<NodeId> = (1..=3).map(NodeId::new).collect();
         cluster.partitions = (4..=6).map(|group| (GroupId::new(group), 1)).collect();
         let groups = cluster.partitions.keys().map(|&group| {
-            let (cluster, kind) = (ClusterId::new(1), "events".into());
+            let cluster = ClusterId::new(1);
+            let kind = "events".into();
             let init =
                 GroupInit { cluster, group, kind, voters: voters.clone(), sessions_max: 1, archive: None };
             (init, Protocol::Vsr, Members { voters: voters.clone(), ..Members::default() })
@@ -185,7 +186,8 @@ fn a_cancelled_move_leaves_the_voters_and_passes_both_of_its_epochs() {
 
 #[test]
 fn impossible_requests_change_nothing() {
-    let (mut cluster, node) = (Cluster::of(3, 1), NodeId::new);
+    let mut cluster = Cluster::of(3, 1);
+    let node = NodeId::new;
     let before = cluster.map.clone();
     assert_eq!(cluster.change(replicas(4)), Err(PlacementError::TooFewNodes { replicas: 4, nodes: 3 }));
     assert_eq!(cluster.change(replicas(0)), Err(PlacementError::BadReplicas(0)));
@@ -206,7 +208,8 @@ fn impossible_requests_change_nothing() {
 
 #[test]
 fn a_working_node_keeps_its_address() {
-    let (mut cluster, node) = (Cluster::of(3, 1), NodeId::new(4));
+    let mut cluster = Cluster::of(3, 1);
+    let node = NodeId::new(4);
     let add = |address: &str| Change::Add { node, address: address.into(), zone: None };
     assert_eq!([cluster.change(add("typo:1")), cluster.change(add("right:1"))], [Ok(()), Ok(())]);
     cluster.settle();
@@ -223,7 +226,8 @@ fn no_group_is_founded_once_a_zone_is_full() {
 
 #[test]
 fn the_backup_of_a_silent_node_stops_holding_the_archives() {
-    let (mut cluster, node) = (Cluster::of(3, 1), NodeId::new(1));
+    let mut cluster = Cluster::of(3, 1);
+    let node = NodeId::new(1);
     cluster.map.nodes.get_mut(&node).unwrap().reads_logs = true;
     cluster.silent.insert(node);
     cluster.settle();

@@ -69,7 +69,8 @@ pub fn start_with(
     let (driver, broker) =
         Driver::new(config.clone(), nodes, Arc::clone(&poster), status.clone(), metrics.clone())?;
     let streamed_kib = Arc::new(Semaphore::new(config.buffers.publishes >> 10));
-    let (requests, http_calls) = (Budget::new(config.buffers.requests), watch::Sender::new(()));
+    let requests = Budget::new(config.buffers.requests);
+    let http_calls = watch::Sender::new(());
     let schema = Schema::new(&[proto::DESCRIPTORS, tonic_health::pb::FILE_DESCRIPTOR_SET]);
     let schema = Arc::new(schema.map_err(io::Error::other)?);
     let (keys, following_keys) = KeyFetcher::new(broker.clone(), Arc::clone(&poster));
@@ -93,7 +94,8 @@ pub fn start_with(
         schema: Arc::clone(&schema),
         http_calls,
     });
-    let (shared, http_calls) = (Arc::clone(&gateway), gateway.http_calls.clone());
+    let shared = Arc::clone(&gateway);
+    let http_calls = gateway.http_calls.clone();
     listener.set_nonblocking(true)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let described = || {

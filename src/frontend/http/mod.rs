@@ -140,7 +140,8 @@ async fn serve_connection(
     let client = Arc::new(client);
     let service = service_fn(|mut request: Request<Incoming>| {
         request.extensions_mut().insert(Arc::clone(&client));
-        let (call, response) = (activity.begin(), router.clone().oneshot(request));
+        let call = activity.begin();
+        let response = router.clone().oneshot(request);
         async move { response.await.map(|response| call.until_sent(response)) }
     });
     let mut exchanges = http1::Builder::new().serve_connection(TokioIo::new(&mut connection), service);

@@ -30,7 +30,9 @@ pub(super) async fn serve(
         config.alpn_protocols.push(HTTP_2.into());
         Arc::new(config)
     };
-    let (mut connections, mut checks, mut warned) = (JoinSet::new(), interval(CHECK_INTERVAL), None);
+    let mut connections = JoinSet::new();
+    let mut checks = interval(CHECK_INTERVAL);
+    let mut warned = None;
     let mut trust_epoch = node_tls.trust_epoch();
     let mut incoming = tls::incoming_with(listening, config, metrics);
     loop {

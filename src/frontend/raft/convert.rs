@@ -113,7 +113,8 @@ pub(super) fn read_append(group: GroupId, request: &AppendEntriesRequest) -> Res
     let prev_term = term_up_to("prev_log_term", request.prev_log_term, term)?;
     let prev_hash = hash("prev_log_hash", &request.prev_log_hash)?;
     let commit = number("leader_commit", request.leader_commit)?;
-    let (mut entries, mut prev) = (Vec::new(), (prev_op, prev_term, prev_hash));
+    let mut entries = Vec::new();
+    let mut prev = (prev_op, prev_term, prev_hash);
     for (position, entry) in request.entries.iter().enumerate() {
         let entry = read_entry(group, term, prev, entry)
             .map_err(|cause| Status::invalid_argument(format!("entries[{position}]: {cause}")))?;
@@ -135,7 +136,9 @@ fn read_entry(
     // The copy keeps an entry in the log from pinning the call's whole receive buffer.
     let entry = Entry::from_layout(&Bytes::copy_from_slice(&given.data))
         .map_err(|error| format!("{error}; `data` must be a Chronon entry's header and payload"))?;
-    let (header, op, term) = (entry.header(), entry.op(), entry.header().view());
+    let header = entry.header();
+    let op = entry.op();
+    let term = entry.header().view();
     if (given.index, given.term) != (op.get(), term.get()) {
         Err(format!(
             "index {} and term {} contradict the header, which has {op} and {term}",
@@ -251,7 +254,8 @@ pub(super) fn read_vote_response(
     pre_vote: bool,
     response: RequestVoteResponse,
 ) -> Result<RaftMessage, Status> {
-    let (term, granted) = (number("term", response.term)?, response.vote_granted);
+    let term = number("term", response.term)?;
+    let granted = response.vote_granted;
     Ok(if pre_vote {
         RaftMessage::PreVoteReply { term, granted }
     } else {

@@ -90,7 +90,9 @@ async fn run(
     mut queue: Queue,
     is_reachable: Arc<AtomicBool>,
 ) {
-    let (peer, mut pause, mut warned) = (route.to, PAUSE_MIN, None);
+    let peer = route.to;
+    let mut pause = PAUSE_MIN;
+    let mut warned = None;
     loop {
         let failure = match Session::open(Arc::clone(&state), route, &address).await {
             Ok(session) => {
@@ -137,7 +139,8 @@ impl Session {
                     Ok(Err(status)) if !concerns_one_call(&status) => return status,
                     Ok(Err(status)) => {
                         if status.code() != Code::DeadlineExceeded && is_warning_due(&mut warned) {
-                            let (peer, reason) = (self.route.to, status.message());
+                            let peer = self.route.to;
+                            let reason = status.message();
                             tracing::warn!(%peer, reason, "a RaftService call was refused");
                         }
                     }
@@ -170,8 +173,8 @@ impl Session {
         let previous = self.appends.get(&group);
         let (sequence, pipelined) =
             previous.map_or((1, false), |(last, call)| (last + 1, !call.is_finished()));
-        let (mut client, request) =
-            (self.client.clone(), AppendEntriesRequest { sequence, pipelined, ..request });
+        let mut client = self.client.clone();
+        let request = AppendEntriesRequest { sequence, pipelined, ..request };
         let call = self.spawn("AppendEntries", Some(permit), async move {
             let answer = convert::read_append_response(&bounded(client.append_entries(request)).await?)?;
             Ok(Some(PeerMessage::Group { group, body: GroupMessage::Raft(answer) }))
@@ -180,7 +183,8 @@ impl Session {
     }
 
     fn vote(&mut self, group: GroupId, request: RequestVoteRequest, permit: Permit) {
-        let (mut client, pre_vote) = (self.client.clone(), request.pre_vote);
+        let mut client = self.client.clone();
+        let pre_vote = request.pre_vote;
         self.spawn("RequestVote", Some(permit), async move {
             let answer = convert::read_vote_response(pre_vote, bounded(client.request_vote(request)).await?)?;
             Ok(Some(PeerMessage::Group { group, body: GroupMessage::Raft(answer) }))
@@ -199,7 +203,8 @@ impl Session {
                 let (request, _permit) = timeout(STREAM_IDLE_TIMEOUT, chunks.recv()).await.ok()??;
                 Some((request, chunks))
             });
-            let (mut client, chunks) = (self.client.clone(), futures_util::StreamExt::fuse(chunks));
+            let mut client = self.client.clone();
+            let chunks = futures_util::StreamExt::fuse(chunks);
             self.spawn("InstallSnapshot", None, async move {
                 client.install_snapshot(chunks).await.map(|_| None)
             });
@@ -218,7 +223,8 @@ impl Session {
         permit: Option<Permit>,
         call: impl Future<Output = Result<Option<PeerMessage>, Status>> + Send + 'static,
     ) -> AbortHandle {
-        let (state, peer) = (Arc::clone(&self.state), self.route.to);
+        let state = Arc::clone(&self.state);
+        let peer = self.route.to;
         self.calls.spawn(async move {
             let result = call.await;
             drop(permit);

@@ -88,8 +88,9 @@ impl Service {
     }
 
     async fn append(&self, request: AppendEntriesRequest) -> Result<AppendEntriesResponse, Status> {
-        let (from, sequence, pipelined) =
-            (self.sender(request.leader_id)?, request.sequence, request.pipelined);
+        let from = self.sender(request.leader_id)?;
+        let sequence = request.sequence;
+        let pipelined = request.pipelined;
         let group = lock(&self.state.roster).find(request.recipient.as_ref(), request.group)?;
         let append = convert::read_append(group, &request)?;
         drop(request);
@@ -152,7 +153,8 @@ impl Service {
     }
 
     fn take_other(&self, request: &StepRequest) -> Result<(), Status> {
-        let (from, recipient) = (self.sender(request.sender_id)?, request.recipient.as_ref());
+        let from = self.sender(request.sender_id)?;
+        let recipient = request.recipient.as_ref();
         lock(&self.state.roster).check_recipient(recipient)?;
         if request.message.is_empty() {
             return Ok(());

@@ -128,7 +128,8 @@ impl RaftTransport {
             sequences: Mutex::default(),
             receiver: Box::new(deliver),
         });
-        let (address, (close, closing)) = (listener.local_addr()?, watch::channel(false));
+        let address = listener.local_addr()?;
+        let (close, closing) = watch::channel(false);
         let (runtime, thread) = serve(listener, Arc::clone(&state), metrics.gateway, closing)?;
         Ok(Self {
             cluster,

@@ -37,7 +37,8 @@ impl Charge {
     /// Replaces the charge with `bytes`. Short requests are free, so they work under any load.
     pub(crate) fn set(&self, bytes: usize) -> Result<(), Status> {
         let Budget { used, max } = &self.budget;
-        let (before, bytes) = (self.bytes.load(Relaxed), if bytes > FREE_BYTES_MAX { bytes } else { 0 });
+        let before = self.bytes.load(Relaxed);
+        let bytes = if bytes > FREE_BYTES_MAX { bytes } else { 0 };
         if bytes == before {
             return Ok(());
         }
@@ -66,7 +67,8 @@ mod tests {
     #[test]
     fn a_full_budget_refuses_long_requests_until_a_charge_is_returned() {
         let budget = Budget::new(3 << 20);
-        let (first, second) = (budget.open(), budget.open());
+        let first = budget.open();
+        let second = budget.open();
         first.set(1 << 20).unwrap();
         first.set(3 << 20).unwrap();
         assert_eq!(second.set(1 << 20).unwrap_err().code(), tonic::Code::ResourceExhausted);

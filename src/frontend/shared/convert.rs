@@ -341,7 +341,9 @@ mod tests {
     fn the_longest_new_event_fits_every_answer_also_after_forwarding() {
         let meta = [("chronon-hops".to_owned(), "16".to_owned())].into();
         let event = Event { meta, ..event_of(CONTENT_BYTES_MAX) };
-        let (group, why, next_page) = ("g".repeat(255), "w".repeat(WHY_BYTES_MAX), "p".repeat(100));
+        let group = "g".repeat(255);
+        let why = "w".repeat(WHY_BYTES_MAX);
+        let next_page = "p".repeat(100);
         let of = Membership { partition: i32::MAX, group: group.clone(), member: MemberId(u128::MAX) };
         let delivery = Delivery {
             event: Some(event.clone()),
@@ -358,7 +360,9 @@ mod tests {
         let bound = delivery_bytes(&event.topic, &read_event(event.clone(), false, Origin::Backup).unwrap())
             + group.len();
         assert!(claim <= bound && bound <= ANSWER_BYTES_MAX, "{claim} bytes, estimated as {bound}");
-        let (event, ready_seq, attempts) = (Some(event), i64::MAX, u32::MAX);
+        let event = Some(event);
+        let ready_seq = i64::MAX;
+        let attempts = u32::MAX;
         let letter =
             ext::DeadLetter { event: event.clone(), ready_seq, attempts, died_ts: -1, why: why.clone() };
         let dead = ext::ListDeadResponse { letters: vec![letter], next_page: next_page.clone() };
@@ -374,7 +378,8 @@ mod tests {
     #[test]
     fn a_delay_sets_the_due_time_even_when_zero() {
         let due = |schedule_ts, delay_ms| {
-            let (message_id, payload) = ("a".to_owned(), vec![1].into());
+            let message_id = "a".to_owned();
+            let payload = vec![1].into();
             let event = Event { message_id, payload, schedule_ts, delay_ms, ..Event::default() };
             read_event(event, false, Origin::User).map(|event| event.due).map_err(|error| error.to_string())
         };

@@ -90,7 +90,8 @@ pub(crate) fn delivery_fate(group: &str, state: &DeliveryState, status: EventSta
         (_, DeliveryState::FailedTerminal(dead)) => (dead.attempts, millis(dead.at), dead.why.as_str()),
         _ => (0, 0, ""),
     };
-    let (consumer_group, state) = (group.to_owned(), state_word(status).to_owned());
+    let consumer_group = group.to_owned();
+    let state = state_word(status).to_owned();
     DeliveryFate { consumer_group, state, attempts, until_ts, why: why.to_owned() }
 }
 

@@ -97,7 +97,8 @@ impl Host {
         let Some(tls) = tls else {
             return Box::pin(listening.incoming().map(|stream| {
                 let stream = stream?;
-                let (address, activity) = (stream.peer_address()?, stream.activity());
+                let address = stream.peer_address()?;
+                let activity = stream.activity();
                 Ok(Client {
                     socket: Box::new(stream),
                     address,
@@ -114,7 +115,8 @@ impl Host {
             let (accepted, session) = stream.get_ref();
             let certificate = session.peer_certificates().and_then(<[_]>::first);
             let certificate = CertificateNames::of(certificate.map(AsRef::as_ref));
-            let (address, activity) = (accepted.peer_address()?, accepted.activity());
+            let address = accepted.peer_address()?;
+            let activity = accepted.activity();
             Ok(Client { socket: Box::new(stream), address, activity, certificate, visitor })
         }))
     }

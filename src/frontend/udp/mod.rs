@@ -64,7 +64,8 @@ impl Listener {
     async fn run(self: Arc<Self>, mut id: u128, mut drops: Option<SocketDrops>) -> io::Result<Infallible> {
         // The kernel cuts a datagram to the buffer, so one more byte reveals a long one.
         let mut buffer = vec![0; DATAGRAM_BYTES_MAX + 1];
-        let (mut ticks, mut has_received) = (interval(DROPS_EVERY), false);
+        let mut ticks = interval(DROPS_EVERY);
+        let mut has_received = false;
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -101,7 +102,8 @@ impl Listener {
         }
         let call = Publish { topic, event, when_full: WhenFull::Refuse };
         let pending = self.gateway.broker.begin(credential, None, call);
-        let (listener, started) = (Arc::clone(self), Instant::now());
+        let listener = Arc::clone(self);
+        let started = Instant::now();
         tokio::spawn(async move {
             if let Err(reason) = listener.finish(pending.reply().await, started, tag, sender).await {
                 listener.drop_datagram(reason, sender);

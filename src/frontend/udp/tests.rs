@@ -24,7 +24,8 @@ fn times_are_read_as_on_the_command_line() {
 #[test]
 fn a_doubtful_datagram_is_malformed() {
     let many: String = (0..33).map(|number| format!(" meta.{number}=")).collect();
-    let (many, long_id) = (format!("t{many}"), format!("t id={}", "a".repeat(129)));
+    let many = format!("t{many}");
+    let long_id = format!("t id={}", "a".repeat(129));
     let texts =
         ["", "\nx", "t x", "t x=1", "t id=", "t id=a id=b", "t in=1s at=2030-01-01", "t ttl=0s", "%ff"];
     for text in

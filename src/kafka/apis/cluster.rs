@@ -23,8 +23,8 @@ use crate::session::{Session, Silence};
 use crate::wire::{APIS, Head, text};
 
 pub(super) fn versions(session: &Session, head: &Head, request: &ApiVersionsRequest) -> ApiVersionsResponse {
-    let (software, version) =
-        (request.client_software_name.as_str(), request.client_software_version.as_str());
+    let software = request.client_software_name.as_str();
+    let version = request.client_software_version.as_str();
     tracing::debug!(peer = %session.peer, software, version, "a Kafka client has connected");
     session.silence.set(Silence::greeted(software, version));
     let apis = APIS.iter().map(|api| {
@@ -46,7 +46,9 @@ pub(super) async fn metadata(
     let wanted = request.topics.filter(|topics| version > 0 || !topics.is_empty());
     let has_ids = wanted.iter().flatten().any(|topic| !topic.topic_id.is_nil());
     let by_id = if has_ids { names_by_id(session).await? } else { BTreeMap::new() };
-    let (mut names, mut seen, mut unknown) = (Vec::new(), BTreeSet::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut seen = BTreeSet::new();
+    let mut unknown = Vec::new();
     for topic in wanted.iter().flatten() {
         let name = topic
             .name

@@ -20,7 +20,8 @@ use crate::session::Session;
 use crate::wire::{CLUSTER_SOURCE, DEFAULT_SOURCE, TOPIC_SOURCE, text};
 
 pub(super) async fn describe(session: &Session, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {
-    let (mut response, mut seen) = (DescribeConfigsResponse::default(), BTreeSet::new());
+    let mut response = DescribeConfigsResponse::default();
+    let mut seen = BTreeSet::new();
     for resource in
         request.resources.iter().filter(|of| seen.insert((of.resource_type, of.resource_name.as_str())))
     {
@@ -90,7 +91,9 @@ async fn change_one(
     resource: &AlterConfigsResource,
     validates_only: bool,
 ) -> Result<(), Failure> {
-    let (topic, mut settings, mut seen) = (resource.resource_name.to_string(), Vec::new(), BTreeSet::new());
+    let topic = resource.resource_name.to_string();
+    let mut settings = Vec::new();
+    let mut seen = BTreeSet::new();
     for config in &resource.configs {
         let key = config.name.as_str();
         settings.push(match (config.config_operation, config.value.as_deref()) {

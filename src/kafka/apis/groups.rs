@@ -18,7 +18,8 @@ use crate::session::Session;
 use crate::wire::text;
 
 pub(super) async fn describe(session: &Session, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
-    let (mut response, mut seen) = (DescribeGroupsResponse::default(), BTreeSet::new());
+    let mut response = DescribeGroupsResponse::default();
+    let mut seen = BTreeSet::new();
     for id in request.groups.iter().filter(|id| seen.insert(id.as_str())) {
         let group = match find(session, id).await {
             Ok(Some(group)) => described(group),

@@ -28,7 +28,8 @@ pub(super) async fn create(session: &Session, request: &CreateTopicsRequest) -> 
             Ok(()) => create_one(session, topic, request.validate_only).await,
             Err(failure) => Err(failure),
         };
-        let (code, message) = (code(&result), message(&result));
+        let code = code(&result);
+        let message = message(&result);
         response.topics.push(
             result
                 .unwrap_or_default()

@@ -47,7 +47,8 @@ impl Lease {
 
     /// Waits for more memory. It gives up in the end, since all holders may be waiting for each other.
     pub(crate) async fn grow(&self, more: usize) -> Result<(), Close> {
-        let (memory, started) = (&self.memory, Instant::now());
+        let memory = &self.memory;
+        let started = Instant::now();
         while !memory.share.resize(memory.bytes.get() + more) {
             if started.elapsed() >= WAIT_MAX {
                 return Err(Close::Overloaded(

@@ -67,7 +67,8 @@ impl Session {
         certificate: CertificateNames,
         visitor: Visitor,
     ) -> Result<Self, Close> {
-        let (hangup, mut id) = (Arc::new(Notify::new()), [0; 16]);
+        let hangup = Arc::new(Notify::new());
+        let mut id = [0; 16];
         getrandom::fill(&mut id).map_err(|error| Close::Internal(format!("no random bytes: {error}")))?;
         Ok(Self {
             peer,

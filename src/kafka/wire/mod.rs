@@ -74,7 +74,8 @@ impl Checked {
     pub(crate) fn new(frame: &Bytes) -> Result<Self, Close> {
         let mut walk = Walk::new(frame);
         let malformed = |why| Close::Malformed(format!("invalid request header: {why}"));
-        let (key, version) = (walk.short().map_err(malformed)?, walk.short().map_err(malformed)?);
+        let key = walk.short().map_err(malformed)?;
+        let version = walk.short().map_err(malformed)?;
         let api = APIS.iter().find(|api| api.key as i16 == key);
         let api = api.ok_or_else(|| Close::Unsupported(format!("API key {key} is not supported")))?;
         let correlation_id = walk.int().map_err(malformed)?;
@@ -83,7 +84,8 @@ impl Checked {
         if !head.is_supported() && api.key == ApiKey::ApiVersions {
             return Ok(Self { head, elements: 0, body: Bytes::new() });
         } else if !head.is_supported() {
-            let (first, last) = (versions.start(), versions.end());
+            let first = versions.start();
+            let last = versions.end();
             return Err(Close::Unsupported(format!("{name} has versions {first} to {last}, not {version}")));
         } else if api.key != ApiKey::Produce && frame.len() > OTHER_BYTES_MAX {
             return Err(Close::TooLarge(format!("a {name} request has at most {OTHER_BYTES_MAX} bytes")));

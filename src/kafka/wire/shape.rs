@@ -42,7 +42,8 @@ impl<'a> Walk<'a> {
         fields.iter().try_for_each(|field| self.field(field))?;
         let tags = if self.is_flexible { self.varint()? } else { 0 };
         for _ in 0..self.note(tags)? {
-            let (_tag, size) = (self.varint()?, self.varint()?);
+            let _tag = self.varint()?;
+            let size = self.varint()?;
             self.take(size)?;
             // A tag that the decoder knows may hold tagged fields of its own, of two bytes each.
             self.note(size / 2)?;

@@ -58,7 +58,8 @@ fn for_each_body(check: impl Fn(&Api, i16, Vec<u8>, &[u8])) {
     let outcome = TestRunner::new(config).run(&vec(any::<u8>(), 32), |random| {
         for api in APIS {
             for version in api.versions.clone() {
-                let (is_flexible, choices) = (is_flexible(api, version), random.iter().copied().cycle());
+                let is_flexible = is_flexible(api, version);
+                let choices = random.iter().copied().cycle();
                 let mut generator = Generator { out: Vec::new(), version, is_flexible, choices };
                 generator.fields(api.shape);
                 check(api, version, generator.out, &random);

@@ -65,7 +65,9 @@ pub(super) fn run(args: &FailoverArgs) -> anyhow::Result<Report> {
         }
     }
     let ms = |quantile| histogram.value_at_quantile(quantile) as f64 / 1000.0;
-    let (p50, p95, max) = (ms(0.5), ms(0.95), ms(1.0));
+    let p50 = ms(0.5);
+    let p95 = ms(0.95);
+    let max = ms(1.0);
     Ok(Report {
         text: format!(
             "kills: {}; time until the next acknowledged write: p50 {p50:.0} ms, p95 {p95:.0} ms, max {max:.0} ms",
@@ -87,7 +89,9 @@ fn write_without_election(cluster: &LocalCluster, span: Duration) -> anyhow::Res
         let groups = reports.iter().flat_map(|report| &report.groups);
         anyhow::Ok(groups.map(|group| (group.group, group.view)).collect::<Vec<_>>())
     };
-    let (before, began, mut writes) = (views()?, Instant::now(), 0);
+    let before = views()?;
+    let began = Instant::now();
+    let mut writes = 0;
     let mut pool = SessionPool::new(ClientConfig::new(cluster.addresses()), REGISTERS, 1)?;
     while began.elapsed() < span {
         write(&mut pool).context("the cluster is ready, but a write failed")?;
@@ -124,7 +128,8 @@ fn silence_after_killing(
 }
 
 fn write(pool: &mut SessionPool) -> anyhow::Result<()> {
-    let (key, value) = (Blob::from(b"failover".to_vec()), Blob::from(vec![7; 256]));
+    let key = Blob::from(b"failover".to_vec());
+    let value = Blob::from(vec![7; 256]);
     pool.submit(0, Blob::from(codec::encode(&RegisterCommand::Write { key, value })))?;
     let mut completions = Vec::new();
     while completions.is_empty() {

@@ -124,7 +124,8 @@ impl Flushes {
 
     /// Like [`Self::measure`], but returns the nanoseconds that each flush took.
     fn run(&mut self, span: Duration) -> anyhow::Result<Vec<u64>> {
-        let (block, mut flushes) = ([7_u8; 4096], Vec::new());
+        let block = [7_u8; 4096];
+        let mut flushes = Vec::new();
         let start = Instant::now();
         while start.elapsed() < span {
             let began = Instant::now();

@@ -46,7 +46,8 @@ impl Watch {
     pub(super) fn end(self, folder: &Path) -> anyhow::Result<HostLoad> {
         let host_took =
             self.times.zip(ProcessorTimes::now()).map(|(before, after)| after.stolen_since(before));
-        let (flush_before, flush_after) = (self.flush, FlushRate::measure(folder)?);
+        let flush_before = self.flush;
+        let flush_after = FlushRate::measure(folder)?;
         let spoiled = flush_before.is_spoiled() || flush_after.is_spoiled();
         Ok(HostLoad { flush_before, flush_after, host_took, spoiled })
     }
@@ -105,7 +106,8 @@ mod tests {
         let read = |steal: u64, idle: u64| {
             ProcessorTimes::read(&format!("cpu  100 0 50 {idle} 30 0 5 {steal} 7 0\ncpu0 1 2 3\n")).unwrap()
         };
-        let (before, after) = (read(15, 800), read(40, 875));
+        let before = read(15, 800);
+        let after = read(40, 875);
         assert_eq!(
             before,
             ProcessorTimes { all: 1000, stolen: 15 },

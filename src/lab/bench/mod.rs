@@ -138,7 +138,8 @@ fn cluster(args: &ClusterArgs) -> anyhow::Result<Report> {
             Some(path) => Some(baseline::measure(path, &folder.0, *window, args.seconds)?),
             None => None,
         };
-        let (connections, span) = (args.connections.min(*window), Duration::from_secs(args.seconds));
+        let connections = args.connections.min(*window);
+        let span = Duration::from_secs(args.seconds);
         let chronon = load::measure(cluster.addresses(), *window, connections, span).with_context(|| {
             format!(
                 "the write benchmark failed with {window} requests in flight; its temporary cluster was in {}",

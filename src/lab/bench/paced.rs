@@ -101,7 +101,8 @@ async fn publish(
         let mut client = EventStreamClient::new(channel);
         let mut answers = client.publish_stream(ReceiverStream::new(requests)).await?.into_inner();
         while let Some(answer) = answers.next().await {
-            let (answer, now) = (answer?, Instant::now());
+            let answer = answer?;
+            let now = Instant::now();
             let result = answer.result.context("the node sent a response without a result")?;
             anyhow::ensure!(result.success, "an event was not accepted: {}", result.error);
             let latency = now.saturating_duration_since(sent_at(answer.id));

@@ -71,7 +71,8 @@ struct Target<'a> {
 
 pub fn run(args: &ProtectionArgs) -> anyhow::Result<Report> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (mut rounds, flood) = (Vec::new(), Arc::new(Flood::default()));
+    let mut rounds = Vec::new();
+    let flood = Arc::new(Flood::default());
     for round in 1..=args.rounds {
         eprintln!("measuring round {round} of {} ...", args.rounds);
         let rate = |kind| runtime.block_on(measure(args, kind, &flood));
@@ -82,7 +83,8 @@ pub fn run(args: &ProtectionArgs) -> anyhow::Result<Report> {
         values.sort_by(f64::total_cmp);
         (values[(values.len() - 1) / 2] + values[values.len() / 2]) / 2.0
     };
-    let (protected, flooded) = (median(|rates| rates[1] / rates[0]), median(|rates| rates[2] / rates[1]));
+    let protected = median(|rates| rates[1] / rates[0]);
+    let flooded = median(|rates| rates[2] / rates[1]);
     let [accepted, refused] = [&flood.accepted, &flood.refused].map(|count| count.load(Ordering::Relaxed));
     let rows = rounds
         .iter()
@@ -113,7 +115,8 @@ async fn measure(args: &ProtectionArgs, kind: Kind, flood: &Arc<Flood>) -> anyho
     let target = Target::start(args, &folder.0, kind != Kind::Plain)?;
     target.run(&format!("topic create {TOPIC}"))?;
     target.run(&format!("topic create {FLOODED}"))?;
-    let (mut token, mut flooding) = (None, JoinSet::new());
+    let mut token = None;
+    let mut flooding = JoinSet::new();
     if kind != Kind::Plain {
         token = Some(target.run(&format!("token create steady --publish {TOPIC}"))?);
         let limited =
@@ -137,7 +140,8 @@ async fn measure(args: &ProtectionArgs, kind: Kind, flood: &Arc<Flood>) -> anyho
 /// Sends batches at a fixed rate, whatever the answers are. It ends only with an error.
 async fn send_flood(channel: Channel, per_second: u32, flood: Arc<Flood>) -> anyhow::Result<()> {
     static NUMBERS: AtomicU64 = AtomicU64::new(0);
-    let (mut ticks, mut calls) = (tokio::time::interval(Duration::from_secs(1) / per_second), JoinSet::new());
+    let mut ticks = tokio::time::interval(Duration::from_secs(1) / per_second);
+    let mut calls = JoinSet::new();
     loop {
         ticks.tick().await;
         let first = NUMBERS.fetch_add(BATCH.into(), Ordering::Relaxed);
@@ -203,7 +207,8 @@ impl<'a> Target<'a> {
 
     /// Connects to each node.
     async fn channels(&self, token: Option<&str>) -> anyhow::Result<Vec<Channel>> {
-        let (mut options, mut channels) = (ConnectOptions::default(), Vec::new());
+        let mut options = ConnectOptions::default();
+        let mut channels = Vec::new();
         options.token = token.map(Token::new).transpose()?;
         if self.is_protected {
             options.tls = Some(tls::client(tls::authorities(&self.folder.join(AUTHORITY))?, None)?);

@@ -187,7 +187,8 @@ fn recorded_bytes(cluster: &LocalCluster, recording: &Path) -> anyhow::Result<u6
 async fn measure(args: &PublishArgs, cluster: &LocalCluster) -> anyhow::Result<Measured> {
     let channels = topics::connect(cluster).await?;
     topics::create(&channels[0], TOPIC, topics::SPREAD).await?;
-    let (span, names) = (Duration::from_secs(args.seconds), Arc::new(AtomicU64::new(0)));
+    let span = Duration::from_secs(args.seconds);
+    let names = Arc::new(AtomicU64::new(0));
     eprintln!("measuring events published one by one ...");
     let one_by_one = one_by_one(&channels, args.window, span, &names).await?;
     eprintln!("measuring publish latency at a tenth of the rate just reached ...");
@@ -231,7 +232,8 @@ async fn one_by_one(
     let share = window.div_ceil(u32::try_from(channels.len())?);
     let began = Instant::now();
     let streams = channels.iter().map(|channel| {
-        let (mut client, names) = (EventStreamClient::new(channel.clone()), Arc::clone(names));
+        let mut client = EventStreamClient::new(channel.clone());
+        let names = Arc::clone(names);
         tokio::spawn(async move {
             let mut latencies = Histogram::<u64>::new(3)?;
             let (events, requests) = mpsc::channel(share as usize);
@@ -245,7 +247,8 @@ async fn one_by_one(
             }
             let mut answers = client.publish_stream(ReceiverStream::new(requests)).await?.into_inner();
             while let Some(answer) = answers.next().await {
-                let (answer, now) = (answer?, Instant::now());
+                let answer = answer?;
+                let now = Instant::now();
                 check(answer.result.as_ref())?;
                 if let Some(asked_at) = asked.remove(&answer.id) {
                     latencies.record(u64::try_from((now - asked_at).as_nanos())?)?;
@@ -276,7 +279,8 @@ pub(super) async fn in_batches(
     let began = Instant::now();
     let size = u64::from(batch);
     let lanes = channels.iter().cycle().take(batches as usize).map(|channel| {
-        let (mut client, names) = (EventServiceClient::new(channel.clone()), Arc::clone(names));
+        let mut client = EventServiceClient::new(channel.clone());
+        let names = Arc::clone(names);
         tokio::spawn(async move {
             let mut latencies = Histogram::<u64>::new(3)?;
             while began.elapsed() < span {
@@ -318,7 +322,9 @@ async fn batched_deliveries(args: &PublishArgs, cluster: &LocalCluster) -> anyho
 
 /// Like [`in_batches`], through the HTTP API.
 async fn over_http(addresses: &[SocketAddr], args: &PublishArgs) -> anyhow::Result<Figure> {
-    let (began, span, size) = (Instant::now(), Duration::from_secs(args.seconds), args.batch);
+    let began = Instant::now();
+    let span = Duration::from_secs(args.seconds);
+    let size = args.batch;
     let lanes = addresses.iter().cycle().zip(0..args.batches).map(|(address, lane)| {
         let mut batches = HttpBatches::new(*address, TOPIC, lane, PAYLOAD_BYTES);
         tokio::spawn(async move {
@@ -339,7 +345,8 @@ async fn deliveries(channels: &[Channel], published: u64, span: Duration) -> any
     let began = Instant::now();
     let count = Arc::new(AtomicU64::new(0));
     let members = channels.iter().map(|channel| {
-        let (channel, count) = (channel.clone(), Arc::clone(&count));
+        let channel = channel.clone();
+        let count = Arc::clone(&count);
         tokio::spawn(async move {
             let mut latencies = Histogram::<u64>::new(3)?;
             let mut member = Member::subscribe(channel, TOPIC).await?;

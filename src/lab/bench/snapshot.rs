@@ -53,7 +53,8 @@ pub(super) fn run(args: &SnapshotArgs) -> anyhow::Result<Report> {
     for turn in 0..args.transfers {
         group.transfer(u64::from(turn), args.accounts, &mut alone)?;
     }
-    let (mut pieces, mut beside) = (Times::new()?, Times::new()?);
+    let mut pieces = Times::new()?;
+    let mut beside = Times::new()?;
     let begin = Instant::now();
     let mut writer = group.executor.snapshot(group.last);
     let frozen_in = begin.elapsed();
@@ -136,7 +137,8 @@ impl Group {
         };
         let executor = Executor::new(Bank, init.clone());
         let last = init.genesis();
-        let (session, executed) = (SessionId::default(), Vec::new());
+        let session = SessionId::default();
+        let executed = Vec::new();
         let mut group = Self { executor, init, last, session, number: 0, executed };
         group.apply(&[Command::register(CLIENT)]);
         if let Some(Executed { outcome: Outcome::Registered { session }, .. }) = group.executed.pop() {

@@ -43,7 +43,8 @@ pub(super) async fn fill(
     let lanes: Vec<JoinHandle<anyhow::Result<()>>> = (0..LANES)
         .zip(channels.iter().cycle())
         .map(|(_, channel)| {
-            let (mut client, next) = (EventServiceClient::new(channel.clone()), Arc::clone(&next));
+            let mut client = EventServiceClient::new(channel.clone());
+            let next = Arc::clone(&next);
             tokio::spawn(async move {
                 loop {
                     let first = next.fetch_add(BATCH, Ordering::Relaxed);

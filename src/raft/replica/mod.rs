@@ -95,7 +95,8 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
         mut storage: S,
         entropy: [u8; 32],
     ) -> Result<Self, RaftError> {
-        let (topic, snapshot) = (topic.into(), storage.snapshot()?);
+        let topic = topic.into();
+        let snapshot = storage.snapshot()?;
         let init = config.group(&topic, partition)?;
         let (core, applied_membership) =
             persistence::recover(init, config.node_id, snapshot.as_ref(), &mut storage)?;
@@ -126,7 +127,8 @@ impl<S: RaftLogStorage> PartitionReplica<S> {
 
     /// Returns the replica's state.
     pub fn info(&self) -> PartitionInfo {
-        let (core, membership) = (&self.core, self.core.membership());
+        let core = &self.core;
+        let membership = self.core.membership();
         let role = match () {
             () if core.leads() => RaftRole::Leader,
             () if core.is_candidate() => RaftRole::Candidate,

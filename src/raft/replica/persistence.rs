@@ -23,7 +23,8 @@ pub(super) fn recover(
             "the storage has a gap, or was written for another topic, partition or first voters".to_owned(),
         )
     };
-    let (genesis, first) = (init.genesis_under(Protocol::Raft), Membership::founding(&init));
+    let genesis = init.genesis_under(Protocol::Raft);
+    let first = Membership::founding(&init);
     let hard_state = storage.hard_state()?;
     if snapshot.is_some_and(|snapshot| snapshot.genesis != genesis.hash())
         || hard_state

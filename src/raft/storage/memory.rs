@@ -26,7 +26,8 @@ impl MemoryLogStorage {
 
 impl RaftLogStorage for MemoryLogStorage {
     fn append(&mut self, entries: Vec<RaftEntry>) -> io::Result<()> {
-        let (first, mut next) = (self.first_index(), self.last_index() + 1);
+        let first = self.first_index();
+        let mut next = self.last_index() + 1;
         for index in entries.iter().map(RaftEntry::index) {
             if !(first..=next).contains(&index) {
                 return Err(invalid_input(format!(
@@ -70,7 +71,8 @@ impl RaftLogStorage for MemoryLogStorage {
     }
 
     fn save_snapshot(&mut self, snapshot: RaftSnapshot) -> io::Result<()> {
-        let (index, stored) = (snapshot.index(), self.first_index() - 1);
+        let index = snapshot.index();
+        let stored = self.first_index() - 1;
         if index <= stored {
             return Err(invalid_input(format!(
                 "the snapshot at {index} is not after the stored one at {stored}"

@@ -46,8 +46,11 @@ impl WalLogStorage {
         partition: u32,
         config: &RaftConfig,
     ) -> Result<Self, RaftError> {
-        let (path, init) = (path.as_ref(), config.group(topic, partition)?);
-        let (cluster, group, node) = (init.cluster, init.group, NodeId::new(config.node_id));
+        let path = path.as_ref();
+        let init = config.group(topic, partition)?;
+        let cluster = init.cluster;
+        let group = init.group;
+        let node = NodeId::new(config.node_id);
         let identity = Identity { cluster, node, groups: vec![init] };
         if !disk::contents(path).is_ok_and(|mut entries| entries.next().is_some()) {
             let protocols = [(group, Protocol::Raft)].into_iter().collect();
@@ -56,12 +59,15 @@ impl WalLogStorage {
         let directory = DataDirectory::open_to_serve(path).map_err(io::Error::other)?;
         let stored = directory.identity().map_err(io::Error::other)?;
         if stored != identity {
-            let (path, stored, wanted) = (path.display(), describe(&stored), describe(&identity));
+            let path = path.display();
+            let stored = describe(&stored);
+            let wanted = describe(&identity);
             return Err(RaftError::Config(format!("{path} belongs to {stored}, not to {wanted}")));
         }
         let wake = Wake::new()?;
         let disk = SyncDisk::start(Arc::new(directory), wake.clone())?;
-        let (cache, engine) = (MemoryLogStorage::new(), Engine::new(engine_config()));
+        let cache = MemoryLogStorage::new();
+        let engine = Engine::new(engine_config());
         let mut wal = Self { group, cache, engine, disk, wake, in_flight: 0, began: Instant::now() };
         let nonce = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
         wal.drive(|engine, _, out| engine.start(cluster, node, nonce, out));
@@ -87,7 +93,8 @@ impl WalLogStorage {
 
     /// Calls the engine and submits the disk operations that it asks for.
     fn drive<R>(&mut self, call: impl FnOnce(&mut Engine, Monotonic, &mut DiskOut<'_>) -> R) -> R {
-        let (now, mut ops) = (Monotonic::from_nanos(self.began.elapsed().as_nanos() as u64), Vec::new());
+        let now = Monotonic::from_nanos(self.began.elapsed().as_nanos() as u64);
+        let mut ops = Vec::new();
         let result = call(&mut self.engine, now, &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
         self.in_flight += ops.len();
         ops.into_iter().for_each(|op| self.disk.submit(op));
@@ -194,7 +201,8 @@ impl RaftLogStorage for WalLogStorage {
     }
 
     fn save_snapshot(&mut self, snapshot: RaftSnapshot) -> io::Result<()> {
-        let (group, op) = (self.group, Op::new(snapshot.index()));
+        let group = self.group;
+        let op = Op::new(snapshot.index());
         let mut body = SnapshotBody::new(engine_config().snapshot_chunk_bytes);
         body.put(snapshot.as_bytes());
         self.cache.save_snapshot(snapshot)?;

@@ -93,7 +93,8 @@ impl World {
     }
 
     fn act(&mut self, id: u64) {
-        let (replica, other) = (&mut self.nodes.get_mut(&id).unwrap().0, self.prng.between(1, NODES));
+        let replica = &mut self.nodes.get_mut(&id).unwrap().0;
+        let other = self.prng.between(1, NODES);
         let result = match self.prng.below(400) {
             _ if self.tick > FAULTY_TICKS + HEALED_TICKS - 50 => Ok(()),
             0..60 => replica.propose(self.prng.next_u64().to_le_bytes().to_vec()).map(drop),
@@ -173,7 +174,8 @@ fn replicas_agree_under_faults_and_converge_after_them() {
         (1..=NODES).for_each(|id| world.start(id, MemoryLogStorage::new()));
         world.run(FAULTY_TICKS);
         world.nodes.values().for_each(|(replica, _)| replica.storage().1.set(None));
-        let (written, reads) = (world.history.len(), world.reads);
+        let written = world.history.len();
+        let reads = world.reads;
         world.run(HEALED_TICKS);
         let infos: Vec<_> = world.nodes.values().map(|(replica, _)| replica.info()).collect();
         assert!(world.history.len() > written && world.reads > reads, "no progress: {infos:#?}");

@@ -40,7 +40,8 @@ fn another_partitions_messages_and_storage_are_refused() {
     leader.propose("a").unwrap();
     leader.tick(Duration::ZERO);
     let mut other = PartitionReplica::new("orders", 3, config(2, 3)).unwrap();
-    let (before, messages) = (other.info(), leader.ready().unwrap().messages);
+    let before = other.info();
+    let messages = leader.ready().unwrap().messages;
     assert_eq!(messages.len(), 4);
     for (_, message) in messages {
         assert!(matches!(other.step(1, message), Err(RaftError::Invalid(_))));

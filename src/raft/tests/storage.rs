@@ -35,7 +35,8 @@ fn exercise(storage: &mut impl RaftLogStorage) {
 
 #[test]
 fn both_storages_append_and_truncate_and_the_journal_reopens() {
-    let (mut memory, folder) = (MemoryLogStorage::new(), tempfile::tempdir().unwrap());
+    let mut memory = MemoryLogStorage::new();
+    let folder = tempfile::tempdir().unwrap();
     exercise(&mut memory);
     exercise(&mut open(&folder));
     assert_eq!(open(&folder).range(1, 9).unwrap(), memory.range(1, 9).unwrap());
@@ -114,7 +115,8 @@ fn damaged_encodings_never_decode_as_other_data() {
     replica.propose("a").unwrap();
     assert_eq!(replica.ready().unwrap().committed.len(), 1);
     replica.compact(b"state").unwrap();
-    let (snapshot, entry) = (replica.storage().snapshot().unwrap().unwrap(), entry(3, 4));
+    let snapshot = replica.storage().snapshot().unwrap().unwrap();
+    let entry = entry(3, 4);
     assert_eq!(RaftSnapshot::from_bytes(snapshot.as_bytes().clone()).unwrap(), snapshot);
     assert_eq!(RaftEntry::from_bytes(&entry.to_bytes().into()).unwrap(), entry);
     let mut prng = Prng::from_key([1; 32]);

@@ -106,7 +106,8 @@ impl Driver {
         let mut entropy = [0; 32];
         getrandom::fill(&mut entropy).map_err(|error| io::Error::other(error.to_string()))?;
         let (outbox, inbox) = mpsc::unbounded_channel();
-        let (serving, drained) = (watch::Sender::default(), watch::Sender::default());
+        let serving = watch::Sender::default();
+        let drained = watch::Sender::default();
         let is_unrestricted = Arc::default();
         let access = watch::Sender::default();
         let handle = BrokerHandle::new(
@@ -143,8 +144,10 @@ impl Driver {
 
     /// Runs the broker until this future is dropped.
     pub async fn run(mut self) {
-        let (mut messages, mut timer) = (Vec::new(), pin!(sleep_until(self.origin)));
-        let (mut status_due, mut zones_due) = (self.origin, self.origin);
+        let mut messages = Vec::new();
+        let mut timer = pin!(sleep_until(self.origin));
+        let mut status_due = self.origin;
+        let mut zones_due = self.origin;
         if let Some(&(_, settings)) = self.status.history() {
             self.step(self.now().1, Input::History(settings));
         }
@@ -313,7 +316,8 @@ impl Driver {
     }
 
     fn post(&self, id: PostId, post: Box<Post>) {
-        let (poster, outbox) = (Arc::clone(&self.poster), self.outbox.clone());
+        let poster = Arc::clone(&self.poster);
+        let outbox = self.outbox.clone();
         tokio::spawn(async move {
             let Post {
                 target,
@@ -330,7 +334,10 @@ impl Driver {
             } = *post;
             let mut all = signature::headers(&secrets, &key, signed_at, &body);
             all.extend(headers.iter().map(|(name, value)| (name.as_str(), value.clone())));
-            let (target, key, token, content_type) = (&*target, &*key, &*token, &*content_type);
+            let target = &*target;
+            let key = &*key;
+            let token = &*token;
+            let content_type = &*content_type;
             let request = poster::Post {
                 target,
                 key,

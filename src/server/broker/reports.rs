@@ -81,7 +81,8 @@ impl Reports {
             }
             Report::TracedDelivery { traced, partition, group, attempt } => {
                 let Traced { trace_id, parent_id, message_id, .. } = *traced;
-                let (topic, partition) = (&*partition.topic.name, partition.id);
+                let topic = &*partition.topic.name;
+                let partition = partition.id;
                 tracing::info!(
                     trace_id,
                     parent_id,
@@ -178,7 +179,8 @@ fn log_placement(command: PlacementCommand) {
     match command {
         PlacementCommand::Begin(moves) => {
             for (group, _, step) in moves {
-                let (from, to) = (step.from.map(|node| node.get()), step.to.map(|node| node.get()));
+                let from = step.from.map(|node| node.get());
+                let to = step.to.map(|node| node.get());
                 tracing::info!(%group, from, to, reason = step.reason.name(), "began to move a replica");
             }
         }
@@ -206,8 +208,8 @@ fn log_audit(AuditRecord { call, subject, identity, token, outcome, dropped_befo
         AuditOutcome::Failed(reason) => ("failed", Some(reason.as_str())),
         AuditOutcome::Refused(reason) => ("refused", Some(reason.as_str())),
     };
-    let (token_id, dropped_before) =
-        (token.map(|id| id.to_string()), Some(dropped_before).filter(|count| *count > 0));
+    let token_id = token.map(|id| id.to_string());
+    let dropped_before = Some(dropped_before).filter(|count| *count > 0);
     tracing::info!(target: "audit", outcome, call, subject, identity, token_id, reason, dropped_before, "audit");
 }
 
@@ -216,7 +218,8 @@ fn log_publish(
     partition: &Partition,
     published: &Published,
 ) {
-    let (topic, partition) = (&*partition.topic.name, partition.id);
+    let topic = &*partition.topic.name;
+    let partition = partition.id;
     match published {
         Published::Accepted { offset, due_ms } => {
             tracing::info!(trace_id, parent_id, message_id, topic, partition, offset, due_ms, "accepted");

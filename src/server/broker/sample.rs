@@ -258,7 +258,8 @@ mod tests {
     fn transient_names_leave_no_series_and_stay_within_the_bound() {
         let metrics = Metrics::default();
         let many = |prefix: &str| sample((0..=SERIES_MAX).map(|number| format!("{prefix}{number}")), 0);
-        let (old, new) = (many("old"), many("new"));
+        let old = many("old");
+        let new = many("new");
         old.export(&Sample::default(), &metrics.gateway);
         let full = series(&metrics, "topic=\"old").len();
         assert_eq!(full, 10 * SERIES_MAX);
@@ -283,7 +284,8 @@ mod tests {
 
     #[test]
     fn the_count_of_dropped_dead_letters_follows_the_group_also_when_it_is_recreated() {
-        let (metrics, mut before) = (Metrics::default(), Sample::default());
+        let metrics = Metrics::default();
+        let mut before = Sample::default();
         for total in [0, 10, 10, 12, 3] {
             let now = sample(["t".to_owned()], total);
             now.export(&before, &metrics.gateway);

@@ -39,7 +39,8 @@ impl RaftSettings {
         let has_own = TlsSettings::resolve(settings)?.node_in_use().is_some();
         if let Some(given) = settings.get("raft_ca").filter(|_| has_own) {
             let allowed = "no value beside `node_ca`, which verifies the callers of RaftService too";
-            let (place, found) = (given.source.clone(), given.text.clone());
+            let place = given.source.clone();
+            let found = given.text.clone();
             return Err(ConfigError::Value { place, key: "raft_ca", found, allowed });
         }
         let tls = match tls_files(settings)?.filter(|_| listen.is_some() && !has_own) {

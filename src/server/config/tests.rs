@@ -231,7 +231,8 @@ fn the_snapshot_threshold_may_have_digit_separators() {
 
 #[test]
 fn no_raft_key_is_ignored_and_its_tls_is_always_mutual() {
-    let (listen, ca) = (("raft_listen", "0.0.0.0:9300"), ("raft_ca", "nodes"));
+    let listen = ("raft_listen", "0.0.0.0:9300");
+    let ca = ("raft_ca", "nodes");
     let all = [listen, ("grpc_certificate", "c"), ("grpc_key", "k"), ("grpc_client_ca", "clients"), ca];
     for (keys, error) in [
         (&[("raft_advertise", "node-1:9300")][..], "`raft_listen` is missing"),

@@ -371,7 +371,8 @@ fn write(file: &File, run: &[Pending], buffer: &mut Option<AlignedBuffer>) -> io
     }
     let mut pieces: Vec<_> =
         writes(run).flat_map(|write| write.data.pieces()).map(|piece| IoSlice::new(piece)).collect();
-    let (mut left, mut offset) = (&mut pieces[..], first.offset);
+    let mut left = &mut pieces[..];
+    let mut offset = first.offset;
     while !left.is_empty() {
         match rustix::io::pwritev(file, left, offset) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),

@@ -96,10 +96,12 @@ impl IoUringDisk {
         let (sender, performed) = sync_channel(OPERATIONS_IN_FLIGHT_MAX);
         let files = Arc::new(OpenFiles::default());
         let start = |name, done| {
-            let (directory, files) = (Arc::clone(&directory), Arc::clone(&files));
+            let directory = Arc::clone(&directory);
+            let files = Arc::clone(&files);
             Worker::start(name, DurabilityWorker::new(directory, files, done, wake.clone()))
         };
-        let (allocator, reader) = (start("disk-allocator", sender.clone())?, start("disk-reader", sender)?);
+        let allocator = start("disk-allocator", sender.clone())?;
+        let reader = start("disk-reader", sender)?;
         Ok(Self {
             directory,
             ring,
@@ -258,7 +260,9 @@ impl IoUringDisk {
             DiskOp::Write { id, file, offset, data } => {
                 self.last += 1;
                 self.queue.push_back(self.last);
-                let (handed, pieces, outcome) = (0, 0, DiskOutcome::Done);
+                let handed = 0;
+                let pieces = 0;
+                let outcome = DiskOutcome::Done;
                 let write = Write { id, file, offset, data: align_pieces(data), handed, pieces, outcome };
                 self.writes.insert(self.last, write);
             }

@@ -193,7 +193,8 @@ fn write_whole<'a>(
     let mut options = OpenOptions::new();
     let options = options.write(true).create(true).truncate(false);
     let mut file = open_direct(options, OFlags::empty(), path)?;
-    let (began, whole) = (Instant::now(), usize::try_from(bytes).unwrap_or(usize::MAX));
+    let began = Instant::now();
+    let whole = usize::try_from(bytes).unwrap_or(usize::MAX);
     let mut at = 0;
     while at < whole {
         let due = Duration::from_millis(((at + SHORT_PIECE_BYTES) / YIELDING_BYTES_A_MS) as u64);

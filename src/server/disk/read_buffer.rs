@@ -49,7 +49,8 @@ impl Room {
     /// Fails on an I/O error, or if the file ends early.
     pub fn fill(&mut self, file: &File, offset: u64) -> io::Result<()> {
         while self.filled < self.bytes {
-            let (from, left) = (offset + self.filled as u64, self.filled..self.bytes);
+            let from = offset + self.filled as u64;
+            let left = self.filled..self.bytes;
             match rustix::io::pread(file, &mut self.spare()[left], from) {
                 Ok(([], _)) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok((read, _)) => self.filled += read.len(),

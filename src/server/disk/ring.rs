@@ -195,7 +195,8 @@ impl Ring {
         }
         loop {
             let queue = self.ring.submission();
-            let (pushed, due) = (!queue.is_empty(), queue.taskrun() || queue.cq_overflow());
+            let pushed = !queue.is_empty();
+            let due = queue.taskrun() || queue.cq_overflow();
             drop(queue);
             if pushed || due || completions > self.arrived.len() {
                 match self.ring.submitter().submit_and_wait(completions) {
@@ -284,7 +285,8 @@ impl Drop for Ring {
 impl Flight {
     fn entry(&mut self) -> squeue::Entry {
         let Self { transfer: Transfer { file, offset, bytes, memory, .. }, moved } = self;
-        let (file, offset) = (Fixed(file.0), *offset + *moved as u64);
+        let file = Fixed(file.0);
+        let offset = *offset + *moved as u64;
         let length = u32::try_from(*bytes - *moved).expect("a transfer is shorter than 4 GiB");
         let left = *moved..*bytes;
         let write = |data: &[u8]| opcode::Write::new(file, data.as_ptr(), length).offset(offset).build();

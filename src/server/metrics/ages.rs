@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn the_oldest_age_is_reported_even_if_an_older_event_hid_it() {
-        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        let start = Instant::now();
+        let second = Duration::from_secs(1);
         let mut age = Age::default();
         age.note(10, Some(9), start);
         assert_eq!(age.oldest, Some((9, start)));

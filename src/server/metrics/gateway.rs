@@ -107,8 +107,8 @@ pub struct ConsumerTotals {
 impl Default for GatewayMetrics {
     fn default() -> Self {
         // From 0.25 ms to 8 s, and from 1 ms to 4.5 min.
-        let (publish, lateness) =
-            (exponential_buckets(0.000_25, 2.0, 16), exponential_buckets(0.001, 4.0, 10));
+        let publish = exponential_buckets(0.000_25, 2.0, 16);
+        let lateness = exponential_buckets(0.001, 4.0, 10);
         let handshakes_failed = Family::<Labels, Counter>::default();
         // Create every series up front, so that it is exported as 0.
         for failure in

@@ -59,14 +59,16 @@ pub struct Metrics {
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("chronon");
-        let (node, driver, gateway) =
-            (NodeMetrics::default(), DriverMetrics::default(), GatewayMetrics::default());
+        let node = NodeMetrics::default();
+        let driver = DriverMetrics::default();
+        let gateway = GatewayMetrics::default();
         node.register(&mut registry);
         driver.register(&mut registry);
         gateway.register(&mut registry);
         let raft_service = RaftServiceMetrics::default();
         raft_service.register(&mut registry);
-        let (udp, traces) = (UdpMetrics::default(), TraceMetrics::default());
+        let udp = UdpMetrics::default();
+        let traces = TraceMetrics::default();
         udp.register(&mut registry);
         traces.register(&mut registry);
         let kafka = KafkaMetrics::default();

@@ -125,8 +125,10 @@ fn lock(waiting: &Mutex<Waiting>) -> MutexGuard<'_, Waiting> {
 
 /// Writes queued items in batches, with one write per batch.
 async fn write(mut writer: WriteHalf<Box<dyn Stream>>, mut queue: mpsc::Receiver<Outgoing>) {
-    let (mut requests, mut queries) = (Packer::new(CLIENTS, REQUESTS), Packer::new(CLIENTS, QUERIES));
-    let (mut gathered, mut bytes) = (Vec::new(), Vec::new());
+    let mut requests = Packer::new(CLIENTS, REQUESTS);
+    let mut queries = Packer::new(CLIENTS, QUERIES);
+    let mut gathered = Vec::new();
+    let mut bytes = Vec::new();
     while queue.recv_many(&mut gathered, GATHERED_MAX).await > 0 {
         for item in gathered.drain(..) {
             // Every item fits into a frame, because the cluster's much lower limits were checked

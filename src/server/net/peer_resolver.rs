@@ -91,7 +91,8 @@ impl PeerResolver {
         let known: Option<SocketAddr> = place.0.parse().ok();
         let found = Arc::new(Mutex::new(known));
         if known.is_none() {
-            let (known, name) = (Arc::downgrade(&found), place.clone());
+            let known = Arc::downgrade(&found);
+            let name = place.clone();
             let look = move || {
                 while let Some(found) = known.upgrade() {
                     match name.find() {

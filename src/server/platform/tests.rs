@@ -56,7 +56,8 @@ macro_rules! contract {
 
             #[test]
             fn an_event_loop_sees_the_signal_after_a_flood() {
-                let (signal, mut queue) = (Signal::new().unwrap(), Poll::new().unwrap());
+                let signal = Signal::new().unwrap();
+                let mut queue = Poll::new().unwrap();
                 let descriptor = signal.as_fd().as_raw_fd();
                 queue.registry().register(&mut SourceFd(&descriptor), Token(0), Interest::READABLE).unwrap();
                 let mut has_event = || {
@@ -74,10 +75,12 @@ macro_rules! contract {
 
             #[test]
             fn a_precise_wait_lasts_its_timeout_and_loses_no_event() {
-                let (signal, mut queue) = (Signal::new().unwrap(), Poll::new().unwrap());
+                let signal = Signal::new().unwrap();
+                let mut queue = Poll::new().unwrap();
                 let descriptor = signal.as_fd().as_raw_fd();
                 queue.registry().register(&mut SourceFd(&descriptor), Token(0), Interest::READABLE).unwrap();
-                let (timeout, began) = (Duration::from_micros(300), std::time::Instant::now());
+                let timeout = Duration::from_micros(300);
+                let began = std::time::Instant::now();
                 let mut has_event = || {
                     let mut events = Events::with_capacity(1);
                     let left = wait_precisely(queue.registry(), timeout);

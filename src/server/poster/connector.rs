@@ -90,7 +90,8 @@ impl Service<Uri> for Connector {
             return Box::pin(async { Ok(Stream::new(opening.await?)) });
         };
         Box::pin(async move {
-            let (address, mut dialler) = (proxy.uri().clone(), HttpConnector::new());
+            let address = proxy.uri().clone();
+            let mut dialler = HttpConnector::new();
             let failed = |error: &dyn Error| {
                 format!("the proxy {address} (key `webhook_proxy`) failed: {}", super::in_words(error))
             };

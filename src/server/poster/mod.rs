@@ -217,7 +217,8 @@ impl Poster {
     ) -> Result<Posted, String> {
         let wants_answer = post.wants_answer;
         let response = self.send(clients, &post, method).await?;
-        let (status, rest) = (response.status(), retry_after(response.headers(), SystemTime::now()));
+        let status = response.status();
+        let rest = retry_after(response.headers(), SystemTime::now());
         *answered = Some(status.as_u16());
         let body = read_body(response.into_body());
         if status.is_success() && !wants_answer {

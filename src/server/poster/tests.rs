@@ -59,7 +59,8 @@ fn a_proxy_is_asked_for_a_tunnel_to_https() {
 
 #[test]
 fn a_bypassed_host_sees_no_proxy_password() {
-    let (unused, (port, head)) = (TcpListener::bind("127.0.0.1:0").unwrap(), answering(OK));
+    let unused = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (port, head) = answering(OK);
     let proxy = Proxy::parse(&format!("ada:pass@{}", unused.local_addr().unwrap())).unwrap().except(".test");
     let posted = post(within("loopback").through(proxy), &format!("http://hooks.test:{port}/in"));
     assert_eq!(posted, Posted::Done(Vec::new()));
@@ -113,7 +114,8 @@ fn post(allowed: Allowed, target: &str) -> Posted {
 fn send(allowed: Allowed, target: &str, manner: Manner) -> Posted {
     let lookup = |_: &str| Ok(vec![IpAddr::from(Ipv4Addr::LOCALHOST)]);
     let poster = Poster::resolving_with(ClusterId::new(1), Receivers::new(allowed), lookup);
-    let (body, timeout) = (Bytes::new(), Duration::from_secs(20));
+    let body = Bytes::new();
+    let timeout = Duration::from_secs(20);
     let post = Post {
         target,
         key: "k",

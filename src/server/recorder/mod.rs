@@ -69,7 +69,8 @@ impl Recorder {
         node: &NodeConfig,
         has_broker: bool,
     ) -> Result<Option<Self>, RecordError> {
-        let (directory, bytes_max) = (&settings.directory, settings.bytes_max);
+        let directory = &settings.directory;
+        let bytes_max = settings.bytes_max;
         let failed = |cause| RecordError { path: directory.clone(), cause };
         let machines: &[_] = if has_broker { &[Machine::Node, Machine::Broker] } else { &[Machine::Node] };
         let (start, files) = match files::create(directory, node.node, machines) {
@@ -121,7 +122,8 @@ impl Recorder {
 
     /// Makes sure that the input that causes a panic is written before the process aborts.
     fn flush_on_panic(&self) {
-        let (queues, before) = (Arc::downgrade(&self.queues), panic::take_hook());
+        let queues = Arc::downgrade(&self.queues);
+        let before = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
             before(info);
             if let Some(queues) = queues.upgrade().filter(|_| !guard::is_in_application()) {

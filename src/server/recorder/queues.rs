@@ -75,7 +75,8 @@ impl Queues {
     /// Waits until the queued records are written, for at most [`FLUSH_TIMEOUT`].
     pub(super) fn flush(&self) {
         // The current round may have emptied the queues already, so only the next one counts.
-        let (began, target) = (Instant::now(), self.rounds.load(Ordering::SeqCst) + 2);
+        let began = Instant::now();
+        let target = self.rounds.load(Ordering::SeqCst) + 2;
         while !self.has_writer_ended.load(Ordering::SeqCst) && self.rounds.load(Ordering::SeqCst) < target {
             if began.elapsed() >= FLUSH_TIMEOUT {
                 tracing::warn!("the recording may lack its last steps, because its disk is too slow");

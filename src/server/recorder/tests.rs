@@ -53,7 +53,9 @@ impl MemoryFile {
 
     /// Returns the number of recorded steps, and the recorded ending.
     fn contents(&self) -> (usize, Option<Ending>) {
-        let (mut decoder, mut steps, mut ending) = (Decoder::default(), 0, None);
+        let mut decoder = Decoder::default();
+        let mut steps = 0;
+        let mut ending = None;
         decoder.push(&self.bytes.lock().unwrap());
         while let Some(record) = decoder.next_record().unwrap() {
             match record {

@@ -44,7 +44,8 @@ impl Exporter {
     pub fn start(settings: TraceSettings, metrics: TraceMetrics) -> io::Result<(Self, SpanQueue)> {
         let (spans, queue) = mpsc::channel(settings.queue_max);
         let spans = SpanQueue { spans, metrics: metrics.clone() };
-        let (delay, batch_max) = (settings.delay, settings.batch_max);
+        let delay = settings.delay;
+        let batch_max = settings.batch_max;
         let collector = Collector::new(settings, metrics)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (stop, mut stopping) = watch::channel(());
@@ -95,7 +96,8 @@ async fn export(
     mut stopping: watch::Receiver<()>,
 ) {
     loop {
-        let (mut batch, mut due) = (Vec::new(), None);
+        let mut batch = Vec::new();
+        let mut due = None;
         while batch.len() < batch_max {
             tokio::select! {
                 biased;

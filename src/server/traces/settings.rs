@@ -158,7 +158,8 @@ impl Variables<'_> {
             }
             None => RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() },
         };
-        let (certificate, key) = (self.of_exporter("CLIENT_CERTIFICATE"), self.of_exporter("CLIENT_KEY"));
+        let certificate = self.of_exporter("CLIENT_CERTIFICATE");
+        let key = self.of_exporter("CLIENT_KEY");
         let shown = match (&certificate, &key) {
             (Some((_, certificate)), Some((_, key))) => Some((Path::new(certificate), Path::new(key))),
             (None, None) => None,

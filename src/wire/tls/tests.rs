@@ -18,8 +18,8 @@ fn certificate(common_name: Option<&str>, hosts: &[&str], uris: &[&str]) -> Cert
 
 #[test]
 fn only_one_well_formed_uri_gives_a_role() {
-    let (admin, client) =
-        (Identity::Admin("ada@example.com".to_owned()), Identity::Client("shop".to_owned()));
+    let admin = Identity::Admin("ada@example.com".to_owned());
+    let client = Identity::Client("shop".to_owned());
     for holder in [Identity::Node(NodeId::new(3)), admin, client] {
         assert_eq!(
             identity(&certificate(Some("other"), &[], &["spiffe://x/y", &holder.uri()])),

@@ -74,7 +74,8 @@ pub fn verify_chain_at(
     time: UnixTime,
 ) -> Result<(), rustls::Error> {
     let (own, intermediates) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
-    let (own, algorithms) = (ParsedCertificate::try_from(own)?, provider().signature_verification_algorithms);
+    let own = ParsedCertificate::try_from(own)?;
+    let algorithms = provider().signature_verification_algorithms;
     verify_server_cert_signed_by_trust_anchor(&own, roots, intermediates, time, algorithms.all)
 }
 
@@ -104,7 +105,8 @@ impl ServerCertVerifier for NodeVerifier {
             now,
             self.algorithms.all,
         )?;
-        let (holder, name) = (identity(certificate), dialled.to_str());
+        let holder = identity(certificate);
+        let name = dialled.to_str();
         let found = Identity::in_words(holder.as_ref());
         let objection = match (name.strip_suffix(NODE_SUFFIX), holder) {
             (Some(expected), Some(Identity::Node(node))) if node.to_string() == expected => None,

@@ -182,7 +182,8 @@ fn check_dead_letters(client: &Client, topic: &str, source: Source) {
 /// Checks that the open delivery and the one in backoff are redelivered, and that the dropped and
 /// the discarded dead letter are not.
 fn use_deliveries(client: &Client, topic: &str, source: Source) {
-    let (group, attempt) = (format!("{topic} workers"), if source == Source::Directory { 2 } else { 1 });
+    let group = format!("{topic} workers");
+    let attempt = if source == Source::Directory { 2 } else { 1 };
     let expected = json!([{ "id": "open", "attempt": attempt }, { "id": "resting", "attempt": attempt }]);
     assert_has(&json!(claim(client, &group, 2)), &expected);
     assert_eq!(client.ask(&format!("dlq redrive {group}"))["redriven"], 1);

@@ -33,7 +33,8 @@ fn jwt(header: Value, changes: Value, sign: impl Fn(&[u8]) -> Vec<u8>) -> String
 
 #[test]
 fn a_jwt_needs_a_trusted_key_valid_claims_and_a_willing_identity() {
-    let (node, random) = (Secured::start("auth-jwt", 1), SystemRandom::new());
+    let node = Secured::start("auth-jwt", 1);
+    let random = SystemRandom::new();
     let [own, foreign] = [1, 2].map(|seed| Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap());
     let pkcs8 = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &random).unwrap();
     let curve = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, pkcs8.as_ref(), &random).unwrap();
@@ -92,7 +93,8 @@ fn a_jwt_needs_a_trusted_key_valid_claims_and_a_willing_identity() {
 
     // A connection remembers its JWT, but not beyond the removal of the key.
     block_on(async {
-        let (client, event) = (node.client(&valid).await, || NewEvent::new("t", "x"));
+        let client = node.client(&valid).await;
+        let event = || NewEvent::new("t", "x");
         client.publish(event()).await.unwrap();
         assert!(trust(&keys[1..]).status.success());
         assert!(client.publish(event()).await.unwrap_err().to_string().contains("no longer trusted"));

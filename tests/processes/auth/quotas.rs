@@ -13,7 +13,8 @@ use crate::common::wait::block_on;
 
 /// Publishes an event that is due in an hour, without a retry.
 async fn publish(client: &Events, topic: &str, bytes: usize) -> Result<(), Status> {
-    let (topic, payload) = (topic.to_owned(), vec![0; bytes].into());
+    let topic = topic.to_owned();
+    let payload = vec![0; bytes].into();
     let event = pb::Event {
         topic,
         message_id: "id".into(),
@@ -55,8 +56,8 @@ fn each_quota_refuses_with_a_time_to_retry() {
     node.create_topics(&["own", "t", "s"]);
     let token = |words| node.token(words).0;
     block_on(async {
-        let (free, hoarder) =
-            (node.client(&token("free --publish *")).await, token("hoarder --publish own --pending 2"));
+        let free = node.client(&token("free --publish *")).await;
+        let hoarder = token("hoarder --publish own --pending 2");
         let hoarder = node.client(&hoarder).await;
         for _ in 0..2 {
             publish(&hoarder, "own", 1).await.unwrap();
@@ -76,7 +77,8 @@ fn each_quota_refuses_with_a_time_to_retry() {
         assert!((70..100).contains(&wait.as_secs()), "{wait:?}");
 
         let lone = token("lone --publish t --connections 1");
-        let (first, second) = (node.client(&lone).await, node.client(&lone).await);
+        let first = node.client(&lone).await;
+        let second = node.client(&lone).await;
         publish(&first, "t", 1).await.unwrap();
         retry_after(&publish(&second, "t", 1).await.unwrap_err(), "1 connections");
         publish(&first, "t", 1).await.unwrap();
@@ -84,8 +86,10 @@ fn each_quota_refuses_with_a_time_to_retry() {
         until(&second, "t", Result::is_ok).await.unwrap();
 
         // The client resends a stream's refused events, and each is stored once.
-        let (client, start) = (node.client(&token("stream --publish s --requests 20")).await, Instant::now());
-        let (publisher, mut pending) = (client.publisher(), Vec::new());
+        let client = node.client(&token("stream --publish s --requests 20")).await;
+        let start = Instant::now();
+        let publisher = client.publisher();
+        let mut pending = Vec::new();
         for _ in 0..50 {
             pending.push(publisher.publish(NewEvent::new("s", "x")).await.unwrap());
         }

@@ -87,7 +87,8 @@ fn an_administrators_certificate_reaches_a_node_that_starts_without_a_quorum() {
     (0..3).for_each(|index| nodes.cluster.kill(index));
     nodes.cluster.start(0).unwrap();
     let file = |name: &str| nodes.folder.path().join("tls").join(name);
-    let (address, own) = (nodes.cluster.addresses()[0], (&*file("admin.pem"), &*file("admin.key")));
+    let address = nodes.cluster.addresses()[0];
+    let own = (&*file("admin.pem"), &*file("admin.key"));
     let certified = Connector::tls(&file("ca.pem"), Some(own)).unwrap();
     wait_until("the node answers", || certified.status(address, Duration::from_secs(1)).is_ok());
     let with_token = Connector::tls(&file("ca.pem"), None).unwrap().with_token(&nodes.admin);

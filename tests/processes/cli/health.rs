@@ -69,7 +69,8 @@ fn the_verdict_names_dead_nodes_from_one_address() {
 #[test]
 fn format_and_serve_read_the_same_cluster_name_from_one_file() {
     let folder = Folder::new("format-config");
-    let (config, data) = (folder.path().join("chronon.toml"), folder.path().join("data"));
+    let config = folder.path().join("chronon.toml");
+    let data = folder.path().join("data");
     let peers = "peers = { 1 = '127.0.0.1:1', 2 = '127.0.0.1:2' }";
     std::fs::write(&config, format!("data_dir = {data:?}\ncluster = 'prod'\nnode = 2\n{peers}")).unwrap();
     let (status, stdout, stderr) = chronon(&format!("format --json --config {}", config.display()));
@@ -82,7 +83,8 @@ fn format_and_serve_read_the_same_cluster_name_from_one_file() {
         ["requests", "peers-listen", "http", "grpc"].map(|port| format!("--{port} 127.0.0.1:0")).join(" ");
     let serve =
         |flags: &str| chronon(&format!("serve --config {} {ports} --peers= {flags}", config.display())).2;
-    let (same, other) = (serve("--node 1"), serve("--node 1 --cluster staging"));
+    let same = serve("--node 1");
+    let other = serve("--node 1 --cluster staging");
     assert!(same.contains("belongs to node 2"), "{same}");
     assert!(other.contains("belongs to cluster"), "{other}");
 }

@@ -22,7 +22,9 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 fn three_nodes_with_a_kill_replay_to_the_same_hashes() {
     let folder = Folder::new("recording");
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
-    let (shared, own, page) = (path("shared"), path("own"), path("page.html"));
+    let shared = path("shared");
+    let own = path("own");
+    let page = path("page.html");
     let mut cluster = nodes(&folder, 3).for_events();
     for (index, directory) in [&shared, &shared, &own].into_iter().enumerate() {
         cluster.add_serve_flags(index, ["--record", directory]);

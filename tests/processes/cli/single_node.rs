@@ -87,7 +87,8 @@ async fn chronosdbs_command_line_serves_partitions_as_its_client_expects() {
                 count: 1,
                 ..Default::default()
             };
-            let (mut stream, mut ids) = (events.replay(request).await.unwrap().into_inner(), Vec::new());
+            let mut stream = events.replay(request).await.unwrap().into_inner();
+            let mut ids = Vec::new();
             while let Some(pb::ReplayEvent { event: Some(event), .. }) = stream.message().await.unwrap() {
                 assert_eq!(event.partition_id, partition_id);
                 ids.push(event.message_id);
@@ -268,8 +269,8 @@ fn dropped_dead_letters_are_logged_and_counted_until_their_topic_is_deleted() {
 #[test]
 fn a_ca_certificate_in_a_servers_place_is_explained_by_node_client_and_poster() {
     let folder = Folder::new("ca-as-leaf");
-    let (key, mut params) =
-        (KeyPair::generate().unwrap(), CertificateParams::new(["127.0.0.1".to_owned()]).unwrap());
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let pem = folder.path().join("ca.pem");
     fs::write(&pem, params.self_signed(&key).unwrap().pem() + &key.serialize_pem()).unwrap();

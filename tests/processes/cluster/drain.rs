@@ -53,10 +53,8 @@ fn assert_redelivered(name: &str, stop_node: impl FnOnce(&mut LocalCluster) + Se
     let mut cluster = cluster_for_events(&folder);
     let [first, second] = [0, 1].map(|index| format!("http://{}", cluster.grpc_address(index)));
     block_on(async move {
-        let (here, there) = (
-            Events::connect([first.as_str()], TIMEOUT).await.unwrap(),
-            Events::connect([second.as_str()], TIMEOUT).await.unwrap(),
-        );
+        let here = Events::connect([first.as_str()], TIMEOUT).await.unwrap();
+        let there = Events::connect([second.as_str()], TIMEOUT).await.unwrap();
         let event = |number: usize| NewEvent::new("t", format!("{number}")).named(format!("event-{number}"));
         let published = here.publish_batch((0..EVENTS).map(event)).await.unwrap();
         assert!(published.iter().all(Result::is_ok), "{published:?}");
@@ -84,7 +82,8 @@ fn publishers_notice_nothing_while_all_nodes_are_restarted_in_turn() {
         (0..cluster.size()).map(|index| format!("http://{}", cluster.grpc_address(index))).collect();
     let restarted = Arc::new(AtomicBool::new(false));
     let publishing = thread::spawn({
-        let (servers, restarted) = (servers.clone(), Arc::clone(&restarted));
+        let servers = servers.clone();
+        let restarted = Arc::clone(&restarted);
         move || block_on(publish(servers, &restarted))
     });
     for index in 0..cluster.size() {

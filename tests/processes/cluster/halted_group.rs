@@ -117,7 +117,8 @@ fn status(cluster: &LocalCluster) -> Vec<Value> {
 }
 
 fn skip(cluster: &LocalCluster, (op, event): (u64, u64)) -> Output {
-    let (op, event) = (op.to_string(), event.to_string());
+    let op = op.to_string();
+    let event = event.to_string();
     chronon(cluster, &["group", "skip", "--consensus-group", "0", "--op", &op, "--event", &event])
 }
 

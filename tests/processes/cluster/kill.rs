@@ -52,7 +52,8 @@ fn kill_under_load(cluster: &mut LocalCluster, folder: &Folder) {
     let shared = Arc::new(Load::default());
     let clients: Vec<_> = (0..6)
         .map(|process| {
-            let (shared, addresses) = (Arc::clone(&shared), cluster.addresses());
+            let shared = Arc::clone(&shared);
+            let addresses = cluster.addresses();
             let work = if process < 4 { load::use_registers } else { load::use_bank };
             thread::spawn(move || work(&shared, process, addresses))
         })

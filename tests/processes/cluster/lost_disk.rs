@@ -20,7 +20,8 @@ fn a_node_detects_that_its_disk_was_rolled_back() {
     let folder = Folder::new("put-back");
     let mut cluster = cluster_of_three(&folder);
     load::open_accounts(&mut load::client(cluster.addresses()));
-    let (disk, copy) = (cluster.data_dir(2), folder.path().join("copy"));
+    let disk = cluster.data_dir(2);
+    let copy = folder.path().join("copy");
     cluster.kill(2);
     copy_dir(&disk, &copy);
     cluster.start(2).unwrap();
@@ -58,7 +59,8 @@ fn a_node_detects_that_its_disk_was_wiped_and_formatted() {
 
 /// Checks that the third node reports and logs a disk rollback with the reason `why`.
 fn assert_rollback_detected(cluster: &LocalCluster, why: &str) {
-    let (address, start) = (cluster.addresses()[2], Instant::now());
+    let address = cluster.addresses()[2];
+    let start = Instant::now();
     loop {
         let report = Connector::default().status(address, Duration::from_secs(1));
         let amnesia = report.as_ref().ok().and_then(|report| report.amnesia.clone());

@@ -30,7 +30,9 @@ fn scripted_node(
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {
         for mut stream in listener.incoming().map(Result::unwrap) {
-            let (mut incoming, mut out, mut buffer) = (BytesMut::new(), Vec::new(), [0; 1024]);
+            let mut incoming = BytesMut::new();
+            let mut out = Vec::new();
+            let mut buffer = [0; 1024];
             let frame = loop {
                 match read_frame(&mut incoming).unwrap() {
                     Some(frame) => break frame,

@@ -94,7 +94,8 @@ async fn every_report_shows_the_elected_leader_and_the_lag_of_the_dead_one() {
     wait_until("the texts name the leader", || {
         let (index, term) = leader(&cluster, asked);
         let status = Vec::from_iter(run(&cluster, index, "status").unwrap().split_whitespace()).join(" ");
-        let (health, node) = (run(&cluster, asked, "health").unwrap_err(), index + 1);
+        let health = run(&cluster, asked, "health").unwrap_err();
+        let node = index + 1;
         status.contains(&format!("1 events raft leader {term} {node} "))
             && health.contains(&format!("\ngroup 1: raft, term {term}, leader {node}, lag by node 1="))
     });
@@ -139,7 +140,8 @@ async fn every_report_shows_the_elected_leader_and_the_lag_of_the_dead_one() {
 
 #[test]
 fn a_backup_of_a_vsr_cluster_is_restored_into_a_raft_cluster() {
-    let (old_folder, new_folder) = (Folder::new("migrate-vsr"), Folder::new("migrate-raft"));
+    let old_folder = Folder::new("migrate-vsr");
+    let new_folder = Folder::new("migrate-raft");
     let old = started(nodes(&old_folder, 1).for_events());
     for line in [
         "topic create orders",

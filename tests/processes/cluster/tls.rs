@@ -28,7 +28,8 @@ pub(super) struct Authority<'a> {
 
 impl<'a> Authority<'a> {
     pub(super) fn new(folder: &'a Folder, name: &'a str) -> Self {
-        let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::new([]).unwrap());
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::new([]).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         fs::write(folder.path().join(name), params.self_signed(&key).unwrap().pem()).unwrap();
@@ -85,8 +86,10 @@ fn assert_answered(output: &Output) {
 #[test]
 fn a_node_and_its_clients_authenticate_each_other() {
     let folder = Folder::new("tls");
-    let (own, foreign) = (Authority::new(&folder, "ca.pem"), Authority::new(&folder, "foreign.pem"));
-    let ([certificate, key], ca) = (own.sign("node"), own.file());
+    let own = Authority::new(&folder, "ca.pem");
+    let foreign = Authority::new(&folder, "foreign.pem");
+    let [certificate, key] = own.sign("node");
+    let ca = own.file();
     let shown = ["--grpc-certificate", &certificate, "--grpc-key", &key];
     let node = Node::dev_in(&folder, &shown);
     assert_answered(&ask(&node, &["--tls-ca", &ca]));
@@ -130,12 +133,14 @@ fn an_unusable_certificate_is_reported_before_serving() {
 #[test]
 fn a_rejected_client_gets_the_reason_and_does_not_retry() {
     let folder = Folder::new("refused");
-    let (own, foreign) = (Authority::new(&folder, "ca.pem"), Authority::new(&folder, "foreign.pem"));
-    let ([certificate, key], ca) = (own.sign("node"), own.file());
+    let own = Authority::new(&folder, "ca.pem");
+    let foreign = Authority::new(&folder, "foreign.pem");
+    let [certificate, key] = own.sign("node");
+    let ca = own.file();
     let served = ["--grpc-certificate", &certificate, "--grpc-key", &key, "--grpc-client-ca", &ca];
     let node = Node::dev_in(&folder, &served);
-    let ([stranger, stranger_key], [late, late_key]) =
-        (foreign.sign("stranger"), own.sign_until("late", 2020));
+    let [stranger, stranger_key] = foreign.sign("stranger");
+    let [late, late_key] = own.sign_until("late", 2020);
     let cases = [
         (vec![], "the server requires a client certificate"),
         (vec!["--tls-certificate", &stranger, "--tls-key", &stranger_key], "unknown CA"),
@@ -172,7 +177,8 @@ fn a_rejected_client_gets_the_reason_and_does_not_retry() {
 fn a_tls_client_never_falls_back_to_plain_text() {
     let folder = Folder::new("clear");
     let own = Authority::new(&folder, "ca.pem");
-    let ([certificate, key], ca) = (own.sign("node"), own.file());
+    let [certificate, key] = own.sign("node");
+    let ca = own.file();
     let asked = |server: &str, flags: &[&str]| {
         let asking = Command::new(CHRONON)
             .args(["subscribe", "t", "--group=g", "--server", server])
@@ -200,7 +206,8 @@ fn a_tls_client_never_falls_back_to_plain_text() {
 #[test]
 fn replaced_certificates_are_reloaded_without_dropping_connections() {
     let folder = Folder::new("renewed");
-    let (before, after) = (Authority::new(&folder, "before.pem"), Authority::new(&folder, "after.pem"));
+    let before = Authority::new(&folder, "before.pem");
+    let after = Authority::new(&folder, "after.pem");
     let [certificate, key] = before.sign_until("node", 2020);
     let node = Node::dev_in(&folder, &["--grpc-certificate", &certificate, "--grpc-key", &key]);
     wait_until("it warns", || node.log().contains("the certificate for gRPC has expired"));
@@ -290,7 +297,8 @@ fn receive_over_tls(tcp: TcpStream, [certificate, key]: &[String; 2]) -> String 
         .with_single_cert(vec![certificate], PrivateKeyDer::from_pem_file(key).unwrap());
     let connection = ServerConnection::new(Arc::new(shown.unwrap())).unwrap();
     let mut stream = StreamOwned::new(connection, tcp);
-    let (mut request, mut bytes) = (String::new(), [0; 4096]);
+    let mut request = String::new();
+    let mut bytes = [0; 4096];
     while !request.ends_with("hello") {
         let read = stream.read(&mut bytes).unwrap();
         request.push_str(std::str::from_utf8(&bytes[..read]).unwrap());

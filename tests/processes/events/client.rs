@@ -34,7 +34,8 @@ fn a_publisher_and_a_subscription_fail_over_to_another_gateway() {
     let mut cluster = cluster(&folder, 3);
     block_on(async {
         let events = events(&cluster).await;
-        let (publisher, mut sent) = (events.publisher(), Vec::new());
+        let publisher = events.publisher();
+        let mut sent = Vec::new();
         let mut deliveries = events.subscribe(Subscribe::new("t", "g")).unwrap();
         for number in 0..300 {
             // The publisher and the subscription are both connected to the first node.

@@ -132,7 +132,8 @@ fn a_backup_of_three_nodes_is_restored_to_one_and_delivers_nothing_twice() {
         std::fs::create_dir(&path).unwrap();
         started(nodes_of(Path::new(CHRONON), &path, nodes).for_events())
     };
-    let (from, to) = (cluster("from", 3), cluster("to", 1));
+    let from = cluster("from", 3);
+    let to = cluster("to", 1);
     run(&from, 0, &["topic", "create", "jobs"]).unwrap();
     run(&from, 0, &["topic", "alter", "jobs", "--dedup-window", "1h"]).unwrap();
     for id in ["done", "dead", "resting", "open"] {
@@ -305,7 +306,8 @@ fn dead_letters_are_listed_discarded_and_redriven() {
     assert_eq!(fate[0]["deliveries"][0]["why"], "it was dead-lettered, and its dead letter was discarded");
     let redrive = |more: &[&str]| run(&cluster, 0, &[&["dlq", "redrive", "jobs", "w"], more].concat());
     assert!(redrive(&[&letter]).unwrap_err().contains("0 were dead letters"));
-    let (past, future) = ("2001-01-01T00:00:00Z", "2201-01-01T00:00:00Z");
+    let past = "2001-01-01T00:00:00Z";
+    let future = "2201-01-01T00:00:00Z";
     for none in [["--reason", "yes"], ["--filter", "a=b"], ["--from", future], ["--before", past]] {
         assert_eq!(redrive(&none).unwrap()[0]["matched"], 0, "{none:?}");
     }

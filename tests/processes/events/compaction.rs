@@ -53,7 +53,8 @@ fn a_pending_event_survives_compaction_and_does_not_pin_the_archive() {
     assert!(std::process::Command::new(CHRONON).args(alter).output().unwrap().status.success());
     block_on(async {
         let events = Events::connect([server.as_str()], Duration::from_secs(30)).await.unwrap();
-        let (began, due) = (Instant::now(), Duration::from_secs(12));
+        let began = Instant::now();
+        let due = Duration::from_secs(12);
         events.publish(NewEvent::new("waits", "for its time").due(Due::In(due))).await.unwrap();
         events.publish(NewEvent::new("waits", "for a consumer")).await.unwrap();
         let mut round = 0;

@@ -91,7 +91,9 @@ fn a_backup_restores_a_rule_that_is_refused_for_new_schedules() {
     let node = node(Path::new(CHRONON), &folder);
     let quartz = "0 0 9 ? * 2 *";
     let event = Event { topic: "old".into(), payload: "go".into(), ..Event::default() };
-    let (name, cron, zone) = ("weekly".into(), quartz.into(), "UTC".into());
+    let name = "weekly".into();
+    let cron = quartz.into();
+    let zone = "UTC".into();
     let records = [
         What::Topic(CreateTopicRequest {
             topic: "old".into(),

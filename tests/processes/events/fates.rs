@@ -39,7 +39,9 @@ async fn publish(
     delay_ms: i64,
     allow_duplicate: bool,
 ) -> pb::PublishResponse {
-    let (topic, message_id, payload) = ("t".to_owned(), id.to_owned(), vec![b'x'; bytes].into());
+    let topic = "t".to_owned();
+    let message_id = id.to_owned();
+    let payload = vec![b'x'; bytes].into();
     let event =
         Some(pb::Event { topic, message_id, payload, delay_ms: Some(delay_ms), ..Default::default() });
     let mut client = EventServiceClient::connect(node.server()).await.unwrap();
@@ -199,7 +201,8 @@ async fn pages_of_large_events_fit_a_default_client_and_miss_nothing() {
         node.text(&format!("effect fail {} broken --give-up", claim(&node)));
     }
     let channel = tonic::transport::Endpoint::new(node.server()).unwrap().connect().await.unwrap();
-    let (topic, group) = (|| "t".to_owned(), || "g".to_owned());
+    let topic = || "t".to_owned();
+    let group = || "g".to_owned();
     let scheduled = async |page| {
         let request = ext::ListScheduledRequest { topic: topic(), limit: 0, page };
         let answer =

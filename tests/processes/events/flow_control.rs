@@ -24,7 +24,8 @@ fn a_consumer_that_is_too_slow_for_its_credits_settles_a_backlog() {
         // The default 100 credits take this consumer longer than two leases.
         let mut deliveries =
             events.subscribe(Subscribe::new("t", "g").ack_timeout(Duration::from_secs(1))).unwrap();
-        let (mut handled, mut settled) = (0, 0);
+        let mut handled = 0;
+        let mut settled = 0;
         while settled < EVENTS {
             let delivered = next(&mut deliveries).await;
             sleep(Duration::from_millis(25)).await;
@@ -48,7 +49,8 @@ fn subscribers_that_never_read_are_disconnected_when_another_needs_their_memory(
         for number in 0..40 {
             let endpoint = Endpoint::new(node.server()).unwrap().initial_stream_window_size(1 << 16);
             let mut client = EventServiceClient::new(endpoint.connect().await.unwrap());
-            let (topic, consumer_group) = ("t".to_owned(), format!("stuck-{number}"));
+            let topic = "t".to_owned();
+            let consumer_group = format!("stuck-{number}");
             let request =
                 tokio_stream::once(SubscribeRequest { topic, consumer_group, ..Default::default() });
             stuck.push(client.subscribe(request.chain(tokio_stream::pending())).await.unwrap());
@@ -66,7 +68,8 @@ fn subscribers_that_never_read_are_disconnected_when_another_needs_their_memory(
 
 #[test]
 fn retry_after_suspends_the_whole_endpoint() {
-    let (node, receiver) = (Node::start("retry-after"), TcpListener::bind("127.0.0.1:0").unwrap());
+    let node = Node::start("retry-after");
+    let receiver = TcpListener::bind("127.0.0.1:0").unwrap();
     node.json(&format!("endpoint set t hook http://{}/in --concurrency 1", receiver.local_addr().unwrap()));
     node.with_events(&[b"a", b"b", b"c"], async |_| {});
     // Answers the next post, whose body is one byte. Returns its idempotency key.

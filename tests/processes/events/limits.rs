@@ -61,7 +61,9 @@ fn with_nodes(name: &str, nodes: u16, test: impl AsyncFnOnce(Channel, &mut Local
 }
 
 fn event(id: impl ToString, bytes: usize) -> pb::Event {
-    let (message_id, topic, payload) = (id.to_string(), "t".to_owned(), vec![7; bytes].into());
+    let message_id = id.to_string();
+    let topic = "t".to_owned();
+    let payload = vec![7; bytes].into();
     pb::Event { message_id, topic, payload, schedule_ts: 1, ..Default::default() }
 }
 
@@ -74,7 +76,8 @@ async fn publish(channel: &Channel, events: impl IntoIterator<Item = pb::Event>)
 }
 
 fn subscription(max_buffer_size: i32) -> pb::SubscribeRequest {
-    let (topic, consumer_group) = ("t".to_owned(), "g".to_owned());
+    let topic = "t".to_owned();
+    let consumer_group = "g".to_owned();
     pb::SubscribeRequest {
         topic,
         consumer_group,
@@ -118,7 +121,8 @@ fn a_large_batch_is_accepted_and_claimed_in_parts_without_using_attempts() {
     with_nodes("limits-claim", 1, async |channel, _| {
         let events = (0..9).map(|id| event(id, MIB)).chain([event("largest", CONTENT_BYTES_MAX)]);
         assert_eq!(publish(&channel, events).await.published_count, 10);
-        let (mut effects, mut offsets) = (EffectServiceClient::new(channel), Vec::new());
+        let mut effects = EffectServiceClient::new(channel);
+        let mut offsets = Vec::new();
         for expected in [3, 3, 3, 1, 0] {
             let claimed = effects.claim(claim(50)).await.unwrap().into_inner().deliveries;
             assert_eq!(claimed.iter().map(|it| it.attempt).collect::<Vec<_>>(), vec![1; expected]);
@@ -255,7 +259,8 @@ fn times_in_the_wrong_unit_are_refused_and_endless_spans_harm_nothing() {
         let results = publish(&channel, events).await.results;
         assert!(results[0].error.contains("like seconds") && results[1].error.contains("like nanoseconds"));
         assert!(results[2].success && results[3].success, "{results:?}");
-        let (topic, message_id) = ("t".to_owned(), "later".to_owned());
+        let topic = "t".to_owned();
+        let message_id = "later".to_owned();
         let moved = ext::RescheduleRequest {
             topic,
             message_id,
@@ -265,7 +270,8 @@ fn times_in_the_wrong_unit_are_refused_and_endless_spans_harm_nothing() {
         let refused = ScheduleServiceClient::new(channel.clone()).reschedule(moved).await.unwrap_err();
         assert!(refused.message().contains("like microseconds"), "{refused}");
 
-        let (topic, [dedup_window_ms, retain_age_ms]) = ("endless".to_owned(), [i64::MAX; 2]);
+        let topic = "endless".to_owned();
+        let [dedup_window_ms, retain_age_ms] = [i64::MAX; 2];
         let endless = ext::CreateTopicRequest {
             topic: topic.clone(),
             dedup_window_ms,
@@ -353,7 +359,8 @@ async fn call_with_deadline(address: SocketAddr, path: &str, request: &impl Mess
 #[test]
 fn a_passed_deadline_is_deadline_exceeded() {
     with_nodes("limits-deadline", 1, async |_, cluster| {
-        let (address, poll) = (cluster.grpc_address(0), ext::ClaimRequest { wait_ms: 60_000, ..claim(1) });
+        let address = cluster.grpc_address(0);
+        let poll = ext::ClaimRequest { wait_ms: 60_000, ..claim(1) };
         let unary = call_with_deadline(address, "/cronos_db.ext.v1.EffectService/Claim", &poll).await;
         let streamed =
             call_with_deadline(address, "/cronos_db.EventService/Subscribe", &subscription(1)).await;
@@ -365,7 +372,8 @@ fn a_passed_deadline_is_deadline_exceeded() {
 fn health_follows_readiness_and_open_streams_end_as_unavailable() {
     with_nodes("limits-health", 3, async |channel, cluster| {
         let of = |service: &str| HealthCheckRequest { service: service.to_owned() };
-        let (mut health, http) = (HealthClient::new(channel.clone()), cluster.http_address(0));
+        let mut health = HealthClient::new(channel.clone());
+        let http = cluster.http_address(0);
         assert_eq!(health.check(of("nonsense")).await.unwrap_err().code(), Code::NotFound);
         let mut watch = health.watch(of("cronos_db.EventService")).await.unwrap().into_inner();
         let mut becomes = async |status| while watch.message().await.unwrap().unwrap().status() != status {};

@@ -22,12 +22,13 @@ fn splits_keep_deduplication_and_key_order_and_reach_a_running_subscriber() {
     block_on(async {
         // The users' node learns of each split only from a fence or from its replica of the catalog.
         let address = format!("http://{}", cluster.grpc_address(2));
-        let (operator, users) =
-            (events(&cluster).await, Events::connect([address], Duration::from_secs(30)).await.unwrap());
+        let operator = events(&cluster).await;
+        let users = Events::connect([address], Duration::from_secs(30)).await.unwrap();
         let mut deliveries = users
             .subscribe(Subscribe::new("t", "g").ordered(true).ack_timeout(Duration::from_secs(600)))
             .unwrap();
-        let (mut places, mut partitions) = (Vec::new(), 0);
+        let mut places = Vec::new();
+        let mut partitions = 0;
         for round in 0..2 {
             let publish = async {
                 for batch in round * 15..(round + 1) * 15 {
@@ -60,7 +61,8 @@ fn splits_keep_deduplication_and_key_order_and_reach_a_running_subscriber() {
             (12, 12)
         );
 
-        let (mut seen, mut last_of_key) = (BTreeSet::new(), BTreeMap::new());
+        let mut seen = BTreeSet::new();
+        let mut last_of_key = BTreeMap::new();
         while seen.len() < again.len() {
             let next = tokio::time::timeout(Duration::from_secs(60), deliveries.next()).await;
             let delivered = next.expect("a delivery in time").unwrap().unwrap();

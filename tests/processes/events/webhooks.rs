@@ -31,7 +31,9 @@ fn every_letter_takes_effect_once_while_nodes_are_killed_and_paused() {
     let stop = Arc::new(AtomicBool::new(false));
     let posting: Vec<_> = (0..4)
         .map(|client| {
-            let (stop, addresses, url) = (Arc::clone(&stop), cluster.addresses(), receiver.url.clone());
+            let stop = Arc::clone(&stop);
+            let addresses = cluster.addresses();
+            let url = receiver.url.clone();
             thread::spawn(move || post_letters(client, &addresses, &url, &stop))
         })
         .collect();
@@ -129,7 +131,8 @@ impl Receiver {
         let shared = Arc::clone(&seen);
         thread::spawn(move || {
             for stream in listener.incoming() {
-                let (stream, shared) = (stream.unwrap(), Arc::clone(&shared));
+                let stream = stream.unwrap();
+                let shared = Arc::clone(&shared);
                 // Errors are ignored, because a node may be killed in the middle of a request.
                 thread::spawn(move || serve(stream, &shared));
             }

@@ -53,16 +53,20 @@ impl Sink {
 fn every_job_takes_effect_once_while_nodes_are_killed_and_leases_expire() {
     let folder = Folder::new("workers");
     let mut cluster = cluster_of_three(&folder);
-    let (sink, stop) = (Arc::new(Mutex::new(Sink::default())), Arc::new(AtomicBool::new(false)));
+    let sink = Arc::new(Mutex::new(Sink::default()));
+    let stop = Arc::new(AtomicBool::new(false));
     let working: Vec<_> = (0..3_u64)
         .map(|worker| {
-            let (sink, stop, addresses) = (Arc::clone(&sink), Arc::clone(&stop), cluster.addresses());
+            let sink = Arc::clone(&sink);
+            let stop = Arc::clone(&stop);
+            let addresses = cluster.addresses();
             thread::spawn(move || work(worker, &addresses, &sink, &stop))
         })
         .collect();
     let done = Arc::new(AtomicBool::new(false));
     let posting = {
-        let (done, addresses) = (Arc::clone(&done), cluster.addresses());
+        let done = Arc::clone(&done);
+        let addresses = cluster.addresses();
         thread::spawn(move || post_jobs(&addresses, &done))
     };
     let mut seed = [0; 32];
@@ -154,7 +158,8 @@ fn post_jobs(addresses: &[SocketAddr], done: &AtomicBool) -> BTreeMap<SideEffect
         let body = format!("job {number}").into_bytes();
         let retry =
             Retry { attempts_max: 1000, first: Nanos::from_millis(50), most: Nanos::from_millis(200) };
-        let (target, text) = ("worker:jobs".to_owned(), Blob::from(body.clone()));
+        let target = "worker:jobs".to_owned();
+        let text = Blob::from(body.clone());
         match own.post(POST, &PostCommand::Send { target, body: text, retry }) {
             Ok(PostAnswer::Sent { letter }) => {
                 accepted.insert(letter, body);
@@ -187,7 +192,8 @@ fn effect_work_runs_a_command_for_each_job_and_reports_the_outcome() {
         let sent = chronon(&["post", "send", "worker:press", body]);
         sent["letter"].as_str().unwrap().to_owned()
     };
-    let (good, bad) = (send("good"), send("bad"));
+    let good = send("good");
+    let bad = send("bad");
     let exec =
         r#"body=$(cat); [ "$body" = good ] || exit 65; echo "$CHRONON_IDEMPOTENCY_KEY $CHRONON_ATTEMPT""#;
     let worked = chronon(&["effect", "work", "press", "--exec", exec, "--count", "2"]);

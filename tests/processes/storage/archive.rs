@@ -28,7 +28,8 @@ fn chronon(arguments: &[&str]) -> (Output, Value) {
 fn archiving_cluster(folder: &Folder) -> LocalCluster {
     let mut cluster = nodes(folder, 3);
     for index in 0..3 {
-        let (path, node) = (cluster.data_dir(index), (index + 1).to_string());
+        let path = cluster.data_dir(index);
+        let node = (index + 1).to_string();
         let words = [
             "format",
             "--data-dir",
@@ -62,7 +63,8 @@ fn write(addresses: Vec<SocketAddr>, count: u64) {
 
 /// Looks up a log entry on one node, retrying until it succeeds.
 fn entry(address: SocketAddr, at: &[&str]) -> Value {
-    let (address, start) = (address.to_string(), Instant::now());
+    let address = address.to_string();
+    let start = Instant::now();
     loop {
         let group = load::REGISTERS.get().to_string();
         let mut words = vec!["log", "entry", "--nodes", &address, "--consensus-group", &group];

@@ -25,7 +25,8 @@ async fn an_idle_node_returns_the_space_of_a_deleted_topic_after_a_restart() {
     for _ in 0..80 / BATCH_MIB {
         publish(&events, "t").await.unwrap();
     }
-    let (archive, journal) = (cluster.data_dir(0).join("archive"), cluster.data_dir(0).join("journal"));
+    let archive = cluster.data_dir(0).join("archive");
+    let journal = cluster.data_dir(0).join("journal");
     assert!(mib_in(&journal) > 80);
     topic(&cluster, &["delete", "t", "--confirm", "t"]);
     cluster.kill(0);

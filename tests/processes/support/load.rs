@@ -177,7 +177,8 @@ pub fn use_bank(load: &Load, process: usize, addresses: Vec<SocketAddr>) {
         let command = if random.chance(1, 8) {
             BankCommand::Audit
         } else {
-            let (from, to) = (random.below(ACCOUNTS), random.below(ACCOUNTS));
+            let from = random.below(ACCOUNTS);
+            let to = random.below(ACCOUNTS);
             BankCommand::Transfer { from, to, amount: random.below(PAID_IN) }
         };
         match client.bank(BANK, &command) {

@@ -76,7 +76,8 @@ pub fn http_body(address: SocketAddr, path: &str) -> String {
 
 /// Returns the value of a series, or 0 if the node does not export it.
 pub fn metric(cluster: &LocalCluster, index: usize, series: &str) -> u64 {
-    let (text, name) = (http_body(cluster.http_address(index), "/metrics"), format!("chronon_{series} "));
+    let text = http_body(cluster.http_address(index), "/metrics");
+    let name = format!("chronon_{series} ");
     text.lines().find_map(|line| line.strip_prefix(&name)).map_or(0, |value| value.parse().unwrap())
 }
 

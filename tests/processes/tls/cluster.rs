@@ -42,7 +42,8 @@ fn under_load(cluster: &mut LocalCluster, connector: Connector, change: impl FnO
     thread::scope(|scope| {
         scope.spawn(|| {
             for number in (0_u64..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
-                let (key, value) = (Blob::from(b"key".to_vec()), Blob::from(number.to_string().into_bytes()));
+                let key = Blob::from(b"key".to_vec());
+                let value = Blob::from(number.to_string().into_bytes());
                 client
                     .register(REGISTERS, &RegisterCommand::Write { key: key.clone(), value: value.clone() })
                     .unwrap();
@@ -87,8 +88,8 @@ fn a_cluster_works_with_tls_on_every_port() {
     assert_eq!(client(1, "subscribe orders --group all --count 3").matches(&large).count(), 3);
 
     let get = |holder| {
-        let (mut stream, mut response) =
-            (dial(client_config(&folder, holder), cluster.http_address(0)), String::new());
+        let mut stream = dial(client_config(&folder, holder), cluster.http_address(0));
+        let mut response = String::new();
         stream.write_all(b"GET /status HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")?;
         stream.read_to_string(&mut response).map(|_| response)
     };
@@ -148,7 +149,8 @@ fn certificates_and_the_authority_rotate_without_a_restart() {
         fs::write(folder.path().join("next"), contents).unwrap();
         fs::rename(folder.path().join("next"), folder.path().join(name)).unwrap();
     };
-    let (new_authority, both) = (read("new/ca.pem"), [read("tls/ca.pem"), read("new/ca.pem")].concat());
+    let new_authority = read("new/ca.pem");
+    let both = [read("tls/ca.pem"), read("new/ca.pem")].concat();
     let reloaded = |cluster: &LocalCluster, times| {
         for index in 0..3 {
             wait_until("the files are reloaded", || {
@@ -159,7 +161,8 @@ fn certificates_and_the_authority_rotate_without_a_restart() {
     write("tls/ca.pem", &both);
     write("new/ca.pem", &both);
     reloaded(&cluster, 1);
-    let (old_admin, new_admin) = (connector(&folder, "tls/admin"), connector(&folder, "new/admin"));
+    let old_admin = connector(&folder, "tls/admin");
+    let new_admin = connector(&folder, "new/admin");
     let address = cluster.addresses()[0];
     let mut open = Reader::connect_over(old_admin.clone(), address, TIMEOUT).unwrap();
     let warns = |text| security(&new_admin, address).unwrap().warnings.concat().contains(text);

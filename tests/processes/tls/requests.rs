@@ -18,12 +18,14 @@ fn every_kind_of_request_needs_an_administrator() {
     run(&folder, "tls issue --admin late --valid-for 1s");
     run(&folder, "tls issue --client shop");
     run(&folder, "tls init --dir other");
-    let (cluster, late) = (started(cluster), connector(&folder, "tls/admin-late"));
+    let cluster = started(cluster);
+    let late = connector(&folder, "tls/admin-late");
     let address = cluster.addresses()[0];
     wait_until("the certificate expires", || late.status(address, TIMEOUT).is_err());
     let applied = || cluster.wait_ready(WAIT_MAX).unwrap()[0].groups[1].applied;
     run(&folder, &format!("kv set key before --nodes {address} {AS_ADMIN}"));
-    let (before, start) = (applied(), Instant::now());
+    let before = applied();
+    let start = Instant::now();
 
     let commands = [
         "status",
@@ -57,7 +59,8 @@ fn handshakes_are_limited_in_number_and_time_and_displace_no_client() {
     // This leaves 44 connections for the port, 11 of them for handshakes.
     let cluster = nodes_of(&program_after(&folder, "ulimit -n 500"), folder.path(), 1);
     let cluster = started(protect(cluster, &folder, &["node"]));
-    let (address, admin) = (cluster.addresses()[0], connector(&folder, "tls/admin"));
+    let address = cluster.addresses()[0];
+    let admin = connector(&folder, "tls/admin");
     let mut admitted = Reader::connect_over(admin.clone(), address, TIMEOUT).unwrap();
     admin.status(address, TIMEOUT).unwrap();
     let mut stalled = Vec::from_iter((0..60).map(|_| plain(address)));
@@ -89,7 +92,8 @@ fn a_flag_and_its_variable_both_demand_tls() {
 fn a_node_that_has_left_has_no_rights_and_cannot_return() {
     let folder = Folder::new("tls-departed");
     let cluster = started(protect(nodes(&folder, 3).for_events(), &folder, &["node", "grpc"]));
-    let (requests, grpc) = (cluster.addresses()[0], cluster.grpc_address(0));
+    let requests = cluster.addresses()[0];
+    let grpc = cluster.grpc_address(0);
     let as_third = AS_ADMIN.replace("admin", "node-3");
     let commands = [
         format!("log entry --consensus-group 0 --op 1 --nodes {requests} {as_third}"),

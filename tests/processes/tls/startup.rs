@@ -39,7 +39,8 @@ fn a_node_does_not_start_with_files_that_its_peers_would_refuse() {
         cluster.remove_serve_flags(0, flag);
     }
     let [certificate, _, authorities] = files_of(&folder, "late/node-1");
-    let (chain, roots) = (tls::certificates(&certificate).unwrap(), tls::authorities(&authorities).unwrap());
+    let chain = tls::certificates(&certificate).unwrap();
+    let roots = tls::authorities(&authorities).unwrap();
     wait_until("the certificate expires", || tls::verify_chain(&chain, &roots).is_err());
     for (holder, reason) in [
         ("tls/node-2", "belongs to node 2, but this is node 1"),

@@ -42,7 +42,8 @@ impl Deliveries {
     ) {
         match (request, result) {
             (Request::Claim(claim), Ok(Response::Claim(Claimed { deliveries: claimed, .. }))) => {
-                let (count, most) = (claimed.len(), claim.count as usize);
+                let count = claimed.len();
+                let most = claim.count as usize;
                 findings.check("WindowHolds", count <= most, || {
                     format!("expected at most {most} deliveries for a claim, but got {count}")
                 });
@@ -60,7 +61,8 @@ impl Deliveries {
                         Err(error) => Err(format!("failed: {error}")),
                     };
                     if let Some(label) = self.labels.get(&slot) {
-                        let (verb, end) = (verb(&of.disposition), outcome.as_ref().err());
+                        let verb = verb(&of.disposition);
+                        let end = outcome.as_ref().err();
                         let end = end.map_or("confirmed", String::as_str);
                         let what = format!("group {} {verb} attempt {}, {end}", membership.group, of.attempt);
                         journeys.note(now, label, what, None);
@@ -82,7 +84,8 @@ impl Deliveries {
         findings: &mut Findings,
         journeys: &mut Journeys,
     ) {
-        let (slot, group) = (slot(membership, delivery.grant.seq), &membership.group);
+        let slot = slot(membership, delivery.grant.seq);
+        let group = &membership.group;
         let is_later = |(attempt, op): &(u32, Op)| delivery.attempt > *attempt && delivery.grant.op > *op;
         findings.check("AckEndsDelivery", !self.acknowledged.get(&slot).is_some_and(is_later), || {
             format!(

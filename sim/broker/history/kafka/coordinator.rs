@@ -73,7 +73,8 @@ impl Coordinator {
             Request::CommitOffsets(call) => self.group(&call.group).attempt(call, now),
             // Staged offsets take effect with their transaction, so only the first attempt counts.
             Request::StageOffsets(call) => {
-                let (group, write) = (self.group(&call.commit.group), &call.commit.offsets[0].1.metadata);
+                let group = self.group(&call.commit.group);
+                let write = &call.commit.offsets[0].1.metadata;
                 if !group.commits.iter().any(|commit| write.parse() == Ok(commit.write)) {
                     group.attempt(&call.commit, now);
                 }

@@ -102,7 +102,8 @@ impl Logs {
                 });
             }
             if at.0 == WINDOW {
-                let (kept, retention) = (log.retained().count() as u64, self.tuning.retention);
+                let kept = log.retained().count() as u64;
+                let retention = self.tuning.retention;
                 let most = if let Retention::Bytes(bytes) = retention {
                     bytes / WINDOW_RECORD_BYTES.start
                 } else {

@@ -131,7 +131,8 @@ impl Kafka {
     }
 
     fn check_position(&self, group: &str, at: &TopicPartition, findings: &mut Findings) {
-        let (reached, end) = (self.coordinator.reached(group, at), self.logs.bounds(at).end);
+        let reached = self.coordinator.reached(group, at);
+        let end = self.logs.bounds(at).end;
         findings.check("ClientsRecover", reached == end, || {
             format!("expected group {group} to commit the end {end} of {at:?}, but it stays at {reached}")
         });

@@ -89,7 +89,9 @@ impl Reading<'_> {
     }
 
     fn fetched(&mut self, call: &Fetch, results: &[Result<Fetched, LogError>]) {
-        let (mut sizes, mut is_behind, mut advances) = (Vec::new(), false, false);
+        let mut sizes = Vec::new();
+        let mut is_behind = false;
+        let mut advances = false;
         for (from, result) in call.partitions.iter().zip(results) {
             let (Ok(Fetched { start, end, .. }) | Err(LogError::OutOfRange { start, end })) = *result else {
                 continue;
@@ -127,7 +129,10 @@ impl Reading<'_> {
 
     /// Checks the batches of one partition. Returns the sizes of those that have records.
     fn page(&mut self, from: &FetchFrom, fetched: &Fetched) -> Vec<usize> {
-        let (at, mut next, mut sizes, mut valid) = (&from.partition, from.offset as u64, Vec::new(), 0);
+        let at = &from.partition;
+        let mut next = from.offset as u64;
+        let mut sizes = Vec::new();
+        let mut valid = 0;
         for (bytes, batch) in batches_of(&fetched.batches) {
             for (offset, record) in batch.iter() {
                 self.advance(at, (next, offset as u64), fetched.stable_end);
@@ -162,7 +167,8 @@ impl Reading<'_> {
     fn record(&mut self, at: &TopicPartition, offset: u64, record: &Record<'_>) {
         let is_sent =
             |number: &usize| self.records.sent.get(*number).is_some_and(|sent| sent.matches(*number, record));
-        let (number, log) = (number_of(record).filter(is_sent), self.logs.entry(at));
+        let number = number_of(record).filter(is_sent);
+        let log = self.logs.entry(at);
         let is_stable = *log.timestamps.entry(offset).or_insert(record.timestamp) == record.timestamp;
         self.findings.check("RecordIntact", number.is_some() && is_stable, || {
             format!("expected a record as it was sent at offset {offset} of {at:?}, but got {record:?}")
@@ -206,7 +212,8 @@ impl Reading<'_> {
     }
 
     fn start(&mut self, at: &TopicPartition, start: u64) {
-        let (now_ms, retention) = (self.now_ms(at), self.logs.tuning.retention);
+        let now_ms = self.now_ms(at);
+        let retention = self.logs.tuning.retention;
         let log = self.logs.entry(at);
         let least = log.start.before(self.span.began);
         self.findings.check("BoundsNeverFall", start >= least, || {

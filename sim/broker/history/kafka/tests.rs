@@ -11,7 +11,8 @@ use super::records::{Outcome, Receipt, Records, Sent};
 /// Two transactions write to two partitions: the first has records 0 and 1, and the second 2 and 3.
 /// Returns the first violation after some records have appeared at these offsets.
 fn verdict(outcome: Outcome, appeared: &[(usize, u64)]) -> Option<String> {
-    let (mut records, mut findings) = (Records::default(), Findings::default());
+    let mut records = Records::default();
+    let mut findings = Findings::default();
     for _ in 0..2 {
         let write = records.begin(true);
         for position in [Some(0), Some(1)] {
@@ -44,7 +45,9 @@ fn only_superseded_records_and_old_tombstones_may_be_removed() {
     let mut records = Records::default();
     let write = records.begin(false);
     for (offset, key, value) in [(0, 1, Some(vec![7])), (1, 1, None), (2, 2, Some(vec![7]))] {
-        let (topic, key, offset) = (TABLE.to_owned(), Some(vec![key]), Some(offset));
+        let topic = TABLE.to_owned();
+        let key = Some(vec![key]);
+        let offset = Some(offset);
         records.add(Sent { write, topic, key, value, offset, ..Sent::default() });
     }
     for (number, now_ms, may_go) in [(0, 0, true), (1, 99, false), (1, 100, true), (2, 100, false)] {

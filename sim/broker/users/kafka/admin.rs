@@ -90,7 +90,8 @@ impl Admin {
 
     /// Each topic grows once at most.
     fn plan(&mut self, turn: &mut Turn<'_>) {
-        let (topic, logs) = (*turn.draw.pick(&[INPUT, OUTPUT, TABLE, WINDOW]), &turn.history.kafka.logs);
+        let topic = *turn.draw.pick(&[INPUT, OUTPUT, TABLE, WINDOW]);
+        let logs = &turn.history.kafka.logs;
         let mut all = logs.partitions(topic);
         if let Some(partition) = all.pop_if(|_| [TABLE, WINDOW].contains(&topic)) {
             let below = Some(turn.draw.between(0, logs.bounds(&partition).end));

@@ -29,7 +29,8 @@ impl Sender {
         sources: &[Option<(&'static str, usize)>],
         turn: &mut Turn<'_>,
     ) -> ProducedBatch {
-        let ((id, epoch), next) = (self.producer, self.sequences.entry(at.clone()).or_default());
+        let (id, epoch) = self.producer;
+        let next = self.sequences.entry(at.clone()).or_default();
         let mut writer =
             BatchWriter::of_producer(ProducerSequence { id, epoch, first: *next }, self.is_transactional);
         *next += sources.len() as i32;
@@ -38,12 +39,14 @@ impl Sender {
             let id = if source.is_none() && drawn.key.is_some() { drawn.id } else { None };
             let records = &mut turn.history.kafka.records;
             let number = records.add(Sent { write, producer: Some(self.producer), source, id, ..drawn });
-            let (sent, mut buffer) = (&records.sent[number], Vec::new());
+            let sent = &records.sent[number];
+            let mut buffer = Vec::new();
             let texts = sent.headers(number, sent.due);
             let pairs =
                 texts.iter().map(|(name, value)| (name.as_bytes(), value.as_deref().map(str::as_bytes)));
             let headers = Headers::encode(&pairs.collect::<Vec<_>>(), &mut buffer);
-            let (key, value) = (sent.key.as_deref(), sent.value.as_deref());
+            let key = sent.key.as_deref();
+            let value = sent.value.as_deref();
             writer.push(offset, &Record { timestamp: sent.timestamp, key, value, headers });
         }
         let mut bytes = Vec::new();
@@ -53,7 +56,9 @@ impl Sender {
 }
 
 fn draw_record(at: &TopicPartition, turn: &mut Turn<'_>) -> Sent {
-    let (topic, draw, logs) = (at.0.as_str(), &mut *turn.draw, &turn.history.kafka.logs);
+    let topic = at.0.as_str();
+    let draw = &mut *turn.draw;
+    let logs = &turn.history.kafka.logs;
     let bytes = if topic == WINDOW { WINDOW_RECORD_BYTES.start } else { *draw.pick(&[0, 5, 5, 40, 300]) };
     Sent {
         topic: topic.to_owned(),

@@ -118,7 +118,8 @@ impl Member {
     }
 
     fn next(&mut self, turn: &mut Turn<'_>) -> Action {
-        let (group, member) = (self.group.to_owned(), self.me.clone());
+        let group = self.group.to_owned();
+        let member = self.me.clone();
         let partitions = turn.history.kafka.logs.partitions(INPUT).len();
         if self.state == State::Outside || self.partitions != partitions {
             (self.state, self.partitions) = (State::Outside, partitions);
@@ -153,8 +154,8 @@ impl Member {
     /// A leader assigns differently each time, so that a generation with two assignments has two owners.
     fn sync(&mut self, Generation { member, members, .. }: &Generation, turn: &mut Turn<'_>) -> Action {
         self.me = member.clone();
-        let (shift, partitions) =
-            (turn.draw.below(6) as usize, turn.history.kafka.logs.partitions(INPUT).len());
+        let shift = turn.draw.below(6) as usize;
+        let partitions = turn.history.kafka.logs.partitions(INPUT).len();
         let assignment = |index| {
             let own = (0..partitions).filter(|position| (position + shift) % members.len() == index);
             Blob::from(

@@ -59,7 +59,8 @@ impl Producer {
         (self.is_done, self.has_gap) = (turn.is_healed, !turn.is_healed && turn.draw.below(20) == 0);
         let mut batches = Vec::new();
         for _ in 0..*turn.draw.pick(&[1, 1, 1, 1, 2, 4]) + usize::from(self.has_gap) {
-            let (write, count) = (turn.history.kafka.records.begin(false), *turn.draw.pick(&[1, 1, 2, 3]));
+            let write = turn.history.kafka.records.begin(false);
+            let count = *turn.draw.pick(&[1, 1, 2, 3]);
             batches.push(sender.batch((write, &partition), &vec![None; count], turn));
             self.writes.push(write);
         }

@@ -34,7 +34,8 @@ impl Positions {
         };
         let mut partitions: Vec<_> = self.0.iter().map(from).collect();
         turn.draw.shuffle(&mut partitions);
-        let (bytes_min, bytes_max) = (*turn.draw.pick(&[1, 1, 1, 200]), *turn.draw.pick(limits));
+        let bytes_min = *turn.draw.pick(&[1, 1, 1, 200]);
+        let bytes_max = *turn.draw.pick(limits);
         call(Fetch { partitions, bytes_min, wait: Duration::from_millis(wait_ms), bytes_max })
     }
 
@@ -44,7 +45,8 @@ impl Positions {
         else {
             return (Vec::new(), false);
         };
-        let (mut numbers, mut is_at_end) = (Vec::new(), true);
+        let mut numbers = Vec::new();
+        let mut is_at_end = true;
         for (from, result) in fetch.partitions.iter().zip(results) {
             let next = self.0.entry(from.partition.clone()).or_default();
             if let Err(LogError::OutOfRange { start, .. }) = result {

@@ -109,7 +109,8 @@ impl Session {
     pub(super) fn send(&mut self, request: Request, turn: &mut Turn<'_>) {
         // Late requests do most harm in the middle of a later transaction.
         if matches!(request, Request::Produce(_) | Request::EndKafkaTransaction(_)) && self.holds_requests() {
-            let (now, draw) = (turn.now, &mut *turn.draw);
+            let now = turn.now;
+            let draw = &mut *turn.draw;
             self.held.iter_mut().filter(|_| draw.below(3) == 0).for_each(|(at, ..)| *at = now);
             self.release(turn);
             self.until = self.until.max(turn.now.after(MILLISECOND));

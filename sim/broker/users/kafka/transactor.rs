@@ -79,9 +79,11 @@ impl Transactor {
         turn: &mut Turn<'_>,
     ) -> usize {
         let sender = self.sender.as_mut().expect("the producer has an epoch");
-        let (id, producer, link) = (|| self.id.clone(), sender.producer, Link::default());
-        let (write, all) =
-            (turn.history.kafka.records.begin(true), turn.history.kafka.logs.partitions(topics));
+        let id = || self.id.clone();
+        let producer = sender.producer;
+        let link = Link::default();
+        let write = turn.history.kafka.records.begin(true);
+        let all = turn.history.kafka.logs.partitions(topics);
         let mut shares = SortedMap::<_, Vec<_>>::new();
         sources
             .into_iter()

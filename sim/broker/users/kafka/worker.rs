@@ -38,7 +38,9 @@ impl Worker {
 
     pub(super) fn act(&mut self, answer: Option<Answer>, turn: &mut Turn<'_>) -> Action {
         let Some(answer) = answer else {
-            let (topic, group, options) = (INPUT.to_owned(), WORKERS.to_owned(), GroupRequest::default());
+            let topic = INPUT.to_owned();
+            let group = WORKERS.to_owned();
+            let options = GroupRequest::default();
             let count = if turn.is_healed { 16 } else { *turn.draw.pick(&[1, 4, 16]) };
             return call(Claim {
                 topic,
@@ -98,7 +100,8 @@ impl Worker {
         if turn.draw.below(3) > 0 {
             return self.requests.push_back(Transact { acks, events }.into());
         }
-        let (id, timeout) = (|| self.write.to_string(), Nanos::from_millis(turn.draw.between(300, 3000)));
+        let id = || self.write.to_string();
+        let timeout = Nanos::from_millis(turn.draw.between(300, 3000));
         let mut parts = [Transact { acks, events: Vec::new() }, Transact { acks: Vec::new(), events }];
         turn.draw.shuffle(&mut parts);
         self.requests.push_back(BeginTransaction { id: id(), timeout }.into());

@@ -92,7 +92,8 @@ impl Publisher {
         }
         self.raced.drain(..self.raced.len().saturating_sub(RACED_MAX));
         let events = self.raced.iter().map(|event| (ORDERS.to_owned(), event.clone())).collect();
-        let (batch, first) = (PublishBatch { events }, turn.some_machine());
+        let batch = PublishBatch { events };
+        let first = turn.some_machine();
         for machine in [first, (first + 1) % turn.machines] {
             turn.call_at(machine, Caller::Publisher, batch.clone().into(), TIMEOUT_NS);
         }

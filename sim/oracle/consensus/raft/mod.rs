@@ -166,7 +166,8 @@ impl RaftModel {
             }
             return Trigger::Other;
         };
-        let (term, process) = (message.term(), &mut replica.process);
+        let term = message.term();
+        let process = &mut replica.process;
         match *message {
             RaftMessage::AppendEntries { prev_op, ref entries, .. } => {
                 if process.status.is_some_and(|own| prev_op <= own.head) {

@@ -44,7 +44,8 @@ impl Replication {
         status: &NodeStatus,
     ) {
         let Some(own) = status.groups.iter().find(|own| own.group == id) else { return };
-        let (head, commit) = (own.head.get(), own.commit.op_or_genesis().get());
+        let head = own.head.get();
+        let commit = own.commit.op_or_genesis().get();
         let led =
             self.disks.get(node).and_then(|disk| disk.log(id)).map_or(0, |log| log.durable_state().view);
         self.raise(node, id, (led, commit), None);
@@ -98,7 +99,8 @@ impl Replication {
         let judged = judged.and_then(|()| claims::judge_raft(message, disk, checked, said.or_default(node)));
         self.broken.extend(judged.err().map(|broken| broken.of(id)));
         if let RaftMessage::TimeoutNow { term } = message {
-            let (target, head) = (requests.check_transfer(node, to, term.next().get()), raft.head(node));
+            let target = requests.check_transfer(node, to, term.next().get());
+            let head = raft.head(node);
             self.check_target(id, target, term.next(), head);
         }
     }

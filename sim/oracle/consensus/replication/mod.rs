@@ -216,7 +216,9 @@ impl Replication {
         self.broken.extend(judged.err().map(|broken| broken.of(status.group)));
         let normal = status.role != Role::ViewChange;
         if status.log_view > status.view || (normal && status.log_view != status.view) {
-            let (view, log_view, role) = (status.view, status.log_view, status.role);
+            let view = status.view;
+            let log_view = status.log_view;
+            let role = status.role;
             let what = format!(
                 "expected the log view (the last view whose log the replica adopted) to equal the \
                  view, or at most to trail it during a view change, but the replica is in view {view} \
@@ -241,7 +243,8 @@ impl Replication {
         };
         self.broken.extend(judged.err().map(|broken| broken.of(status.group)));
         let Some(model) = self.groups.get_mut(status.group) else { return };
-        let (op, commit) = (status.applied.get(), model.group.commit());
+        let op = status.applied.get();
+        let commit = model.group.commit();
         if let Some(before) = model.digests.first(op, status.applied_digest, commit) {
             self.state_safety += 1;
             let judged = check_digest(status, before);
@@ -358,7 +361,8 @@ impl Replication {
     /// Checks that a group that is stalled on a missing entry has a valid reason: no running voter
     /// holds that entry.
     fn check_stall(&mut self, stall: Stall, absent: &[NodeId]) -> Option<Violation> {
-        let (group, op) = (stall.group, stall.op.get());
+        let group = stall.group;
+        let op = stall.op.get();
         let is_missed = |entry: &Durable| stall.wants_payload && entry.is_covered();
         self.stalls += 1;
         let entries =
@@ -430,9 +434,11 @@ impl Oracle for Replication {
                 for init in *groups {
                     let protocol = self.protocols.of(init.group);
                     let raft = (protocol == Protocol::Raft).then(|| RaftModel::new(init));
-                    let (sessions, said) = (Sessions::new(init), SmallMap::default());
-                    let (group, history, digests) =
-                        (Group::new(init, nodes, protocol), History::new(init), Digests::default());
+                    let sessions = Sessions::new(init);
+                    let said = SmallMap::default();
+                    let group = Group::new(init, nodes, protocol);
+                    let history = History::new(init);
+                    let digests = Digests::default();
                     let requests = ViewChangeRequests::new(init);
                     let acks = Acks::new(init, nodes);
                     let members_since = SortedMap::new();

@@ -25,7 +25,8 @@ impl Closes {
 impl Suspicion {
     /// Records a close, and sets the deadline of each backup that follows `peer`.
     pub(super) fn close(&mut self, node: NodeId, peer: NodeId, now: u64) {
-        let (process, heartbeat) = (self.nodes.or_default(node), self.timeouts.heartbeat.as_nanos());
+        let process = self.nodes.or_default(node);
+        let heartbeat = self.timeouts.heartbeat.as_nanos();
         // An older close excuses nothing that the silence alone would not.
         process.closes.0.retain(|(_, at)| now - at <= self.timeouts.primary_silence.as_nanos());
         process.closes.0.push((peer, now));

@@ -185,7 +185,8 @@ impl Suspicion {
         changed: &[GroupStatus],
     ) -> Result<(), Violation> {
         let process = self.nodes.or_default(node);
-        let (now, silence) = (process.now, self.timeouts.primary_silence.as_nanos());
+        let now = process.now;
+        let silence = self.timeouts.primary_silence.as_nanos();
         for effect in effects {
             let NodeEffect::Send { to, message: PeerMessage::Group { group, body } } = effect else {
                 continue;
@@ -419,8 +420,8 @@ impl Replica {
     /// Checks that a replica that asks for the next view has given the current view change its time.
     /// One that has installed a snapshot may give up at once.
     fn check_view_change_lasted(&self, now: u64, timeouts: &Timeouts) -> Result<(), Violation> {
-        let (GroupStatus { group, view, log_view, applied, halted, .. }, least) =
-            (self.status, timeouts.view_change.as_nanos());
+        let GroupStatus { group, view, log_view, applied, halted, .. } = self.status;
+        let least = timeouts.view_change.as_nanos();
         match self.entered {
             Some((at, then))
                 if log_view < view && applied == then && halted.is_none() && now - at < least =>

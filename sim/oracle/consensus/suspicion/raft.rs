@@ -106,8 +106,8 @@ impl Suspicion {
     /// Checks that no leader goes on for long without hearing a quorum.
     fn check_none_isolated(&mut self, node: NodeId) -> Result<(), Violation> {
         let process = self.nodes.or_default(node);
-        let (silence, heartbeat) =
-            (self.timeouts.primary_silence.as_nanos(), self.timeouts.heartbeat.as_nanos());
+        let silence = self.timeouts.primary_silence.as_nanos();
+        let heartbeat = self.timeouts.heartbeat.as_nanos();
         // A longer gap between timeouts is a pause, in which the leader could notice nothing.
         let ran =
             (process.now - std::mem::replace(&mut process.raft.last_timeout, process.now)).min(heartbeat);

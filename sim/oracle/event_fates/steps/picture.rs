@@ -102,7 +102,8 @@ impl Picture {
             }
         };
         let is_whole = view.kept <= ROWS_MAX;
-        let (mut rows, mut states) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut states = Vec::new();
         if is_whole {
             for group in &view.groups {
                 rows = list(&group.name);

@@ -26,7 +26,8 @@ struct Log {
 
 impl Log {
     fn new() -> Self {
-        let (nodes, kind) = ([NodeId::new(1)], "events".to_owned());
+        let nodes = [NodeId::new(1)];
+        let kind = "events".to_owned();
         let voters = nodes.to_vec();
         let init = GroupInit {
             cluster: ClusterId::new(7),
@@ -41,7 +42,8 @@ impl Log {
             executor: Executor::new(Builtin, init.clone()),
             last: init.genesis(),
         };
-        let (limits, timeouts) = (&Limits::default(), &Timeouts::default());
+        let limits = &Limits::default();
+        let timeouts = &Timeouts::default();
         assert!(log.sees(&Observed::Begin { nodes: &nodes, groups: &[init], limits, timeouts }).is_empty());
         log
     }

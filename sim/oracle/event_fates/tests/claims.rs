@@ -13,7 +13,8 @@ fn nobody_is_granted_more_than_it_claimed() {
     (0..3).for_each(|offset| script.accepts(["a", "b", "c"][offset as usize], offset));
     let carl = MemberId(3);
     let claims = |script: &mut Script, seqs: &[u64]| {
-        let (op, until) = (Op::new(script.ms + 1), Timestamp::from_nanos(3000 * MS));
+        let op = Op::new(script.ms + 1);
+        let until = Timestamp::from_nanos(3000 * MS);
         let delivery = |seq| Delivery {
             grant: GrantId { op, seq },
             attempt: 1,
@@ -23,8 +24,12 @@ fn nobody_is_granted_more_than_it_claimed() {
             stored: stored(0),
         };
         let granted = Deliveries { deliveries: seqs.iter().copied().map(delivery).collect(), more: false };
-        let (options, lease) = (options(Mode::Shared), Nanos::from_secs(10));
-        let (topic, group, insists, count) = (topic(), group(), true, 1);
+        let options = options(Mode::Shared);
+        let lease = Nanos::from_secs(10);
+        let topic = topic();
+        let group = group();
+        let insists = true;
+        let count = 1;
         let claim = EventsCommand::Claim {
             topic,
             group,

@@ -148,7 +148,8 @@ impl Script {
     }
 
     pub(super) fn acks(&mut self, member: MemberId, seq: u64, attempt: u32) -> Option<&'static str> {
-        let (granted, disposition) = (Op::new(self.ms + 1), Disposition::Ack);
+        let granted = Op::new(self.ms + 1);
+        let disposition = Disposition::Ack;
         self.settles(member, vec![Settlement { seq, attempt, granted, disposition }], Vec::new())
     }
 
@@ -403,7 +404,8 @@ fn a_cancelled_event_stays_cancelled() {
     let cancel = EventsCommand::CancelHolder { topic: topic(), event: name("a") };
     let again = cancelled().does(cancel, EventsAnswer::CancelledHolder { offset: 0 });
     assert_eq!(again, Some("TerminalStays"));
-    let (event, due) = (name("a"), Due::At(9000));
+    let event = name("a");
+    let due = Due::At(9000);
     let put_off = EventsCommand::RescheduleHolder { topic: topic(), event, due };
     let put_off = cancelled().does(put_off, EventsAnswer::Rescheduled { offset: 0, due_ms: 9000 });
     assert_eq!(put_off, Some("TerminalStays"));
@@ -602,7 +604,8 @@ fn one_event_per_ordering_key_is_in_flight() {
 fn an_event_neither_expires_early_nor_is_delivered_after_expiry() {
     let useful = |script: &mut Script| {
         let due_ms = (script.ms + 1) as i64;
-        let (expires, accepted) = (Some(Expires::At(2000)), Published::Accepted { offset: 0, due_ms });
+        let expires = Some(Expires::At(2000));
+        let accepted = Published::Accepted { offset: 0, due_ms };
         assert_eq!(script.publishes_for("a", Due::In(0), expires, accepted), None);
     };
     let expired = || EventState::Expired { seq: 0 };

@@ -9,7 +9,8 @@ use super::{Script, Seen, new_event, stored, topic};
 
 #[test]
 fn a_schedule_is_planned_without_gaps_and_asks_for_more_in_time() {
-    let (schedule, revision) = ("s".to_owned(), Op::new(5));
+    let schedule = "s".to_owned();
+    let revision = Op::new(5);
     let recurs = |script: &mut Script| {
         let rule = Rule::Every { ms: 100 };
         let event = new_event("", Due::In(0), None);
@@ -79,7 +80,8 @@ fn a_schedule_is_planned_without_gaps_and_asks_for_more_in_time() {
     let wants = Seen::of(Vec::new()).that_wants(wants());
     assert_eq!(script.shows(&wants), Some("PlannedOnce"), "the schedule is paused");
     // A second command in the same entry resumes the schedule.
-    let (rule, event) = (Rule::Every { ms: 100 }, new_event("", Due::In(0), None));
+    let rule = Rule::Every { ms: 100 };
+    let event = new_event("", Due::In(0), None);
     let recur = EventsCommand::Recur {
         topic: topic(),
         schedule: schedule.clone(),

@@ -63,7 +63,9 @@ fn a_delivery_reported_as_not_in_flight_cannot_be_settled() {
     let settles = |script: &mut Script, seq, in_hand| {
         let granted = Op::new(script.ms);
         let settlement = Settlement { seq, attempt: 1, granted, disposition: Disposition::Ack };
-        let (topic, group, member) = (topic(), group(), ANNE);
+        let topic = topic();
+        let group = group();
+        let member = ANNE;
         let settle = EventsCommand::Settle {
             topic,
             group,
@@ -72,7 +74,8 @@ fn a_delivery_reported_as_not_in_flight_cannot_be_settled() {
             after: None,
             notes: SettleNotes::default(),
         };
-        let (results, granted) = (vec![Settled::Done], Deliveries::default());
+        let results = vec![Settled::Done];
+        let granted = Deliveries::default();
         script.does(settle, EventsAnswer::Settled { results, granted, floor: 0, in_hand })
     };
     let mut script = Script::new(Mode::Shared);

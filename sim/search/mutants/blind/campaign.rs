@@ -174,7 +174,8 @@ impl Campaign<'_> {
 
     /// Builds the binary, unless the last one was built from the same tree and sites.
     fn build(&self, sites: &[&Site], observer: &mut dyn Observer) -> Result<(), Ended> {
-        let (program, stamp_file) = (self.program(), self.program().with_extension("stamp"));
+        let program = self.program();
+        let stamp_file = self.program().with_extension("stamp");
         let failed = |error| Ended::Failed(format!("{}: {error}", program.display()));
         let texts = instrumented(&self.tree.copied(), sites).map_err(Ended::Failed)?;
         let stamp = blake3::hash(format!("{} {texts:?}", self.tree.hash()).as_bytes()).to_string();

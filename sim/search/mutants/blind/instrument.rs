@@ -46,7 +46,8 @@ pub(super) fn instrumented(root: &Path, sites: &[&Site]) -> Result<Texts, String
 /// Wraps each site, given with its index. Sites may be nested.
 fn rewrite(source: &str, mut sites: Vec<(usize, &Site)>) -> String {
     sites.order_by_key(|(_, site)| (site.place.start, Reverse(site.place.end), site.operator));
-    let (mut opening, mut closing) = (Vec::new(), Vec::new());
+    let mut opening = Vec::new();
+    let mut closing = Vec::new();
     for (index, site) in sites {
         let mutated = format!("crate::mutated({index})");
         let (before, after) = match site.operator {
@@ -66,7 +67,8 @@ fn rewrite(source: &str, mut sites: Vec<(usize, &Site)>) -> String {
     // The sort is stable: at one offset, inner sites close first and outer sites open first.
     let mut edits: Vec<_> = closing.into_iter().rev().chain(opening).collect();
     edits.order_by_key(|(replaced, _)| replaced.start);
-    let (mut text, mut copied) = (String::new(), 0);
+    let mut text = String::new();
+    let mut copied = 0;
     for (replaced, replacement) in edits {
         text.extend([&source[copied..replaced.start], &replacement]);
         copied = replaced.end;

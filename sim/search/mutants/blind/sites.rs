@@ -123,7 +123,8 @@ impl Finder<'_> {
         while !tokens.is_empty() {
             let (statement, rest) = tokens.split_at(statement_length(tokens));
             tokens = rest;
-            let (first, last) = (&statement[0], &statement[statement.len() - 1]);
+            let first = &statement[0];
+            let last = &statement[statement.len() - 1];
             if first.is(&[TEST_ONLY, "const", "static", "use", "type"]) || only_marks(statement) {
                 continue;
             }
@@ -184,7 +185,8 @@ impl Finder<'_> {
     fn add(&mut self, operator: Operator, place: Range<usize>, focus: Range<usize>, change: String) {
         let column = self.source[..focus.start].chars().rev().take_while(|char| *char != '\n').count() + 1;
         let name = format!("{}:{}:{column}:{}", self.file, self.line(focus.start), operator.word());
-        let (file, function) = (self.file.to_owned(), self.function.clone());
+        let file = self.file.to_owned();
+        let function = self.function.clone();
         self.sites.push(Site { name, change, file, operator, place, focus, function });
     }
 

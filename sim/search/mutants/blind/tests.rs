@@ -128,7 +128,8 @@ fn one_binary_runs_each_nested_mutant_and_reports_the_sites_that_would_differ() 
     }";
     let (root, sites) = tree(&[(CORE, source)]);
     let texts = instrumented(root.path(), &Vec::from_iter(&sites)).expect("texts");
-    let (file, program) = (root.path().join(CORE), root.path().join("program"));
+    let file = root.path().join(CORE);
+    let program = root.path().join("program");
     fs::write(&file, &texts[CORE]).expect("a file");
     let built = Command::new("rustc").args(["--edition=2024", "-o"]).args([&program, &file]).output();
     let built = built.expect("a compiler");
@@ -176,7 +177,8 @@ fn only_passing_runs_that_reach_a_mutant_are_tried_and_three_queues_take_turns()
 #[test]
 fn a_verdict_tells_failures_limits_survivors_and_unreached_mutants_apart() {
     let (root, sites) = tree(&[(CORE, "fn f() { g(); }")]);
-    let (program, stop) = (root.path().join("program"), AtomicBool::new(false));
+    let program = root.path().join("program");
+    let stop = AtomicBool::new(false);
     let runner = Runner {
         program: program.clone(),
         root: root.path().to_owned(),

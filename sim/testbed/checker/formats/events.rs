@@ -99,7 +99,8 @@ impl<'a> Events<'a> {
             }
         }
         let key = take("key").map_or(Ok(Value::Null), |key| key.value)?;
-        let (value, error) = (take("value"), take("error").and_then(error));
+        let value = take("value");
+        let error = take("error").and_then(error);
         let time = take("time").filter(|_| !self.ignore_time);
         let decrease = follow(&mut self.time, "time", time, spot.line)?;
         self.disorder = self.disorder.take().or(decrease);

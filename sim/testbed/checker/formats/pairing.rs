@@ -15,7 +15,8 @@ pub(super) fn pair(
     let mut history = History::with_names(names);
     let mut altered = None;
     for placed in events {
-        let (event, process) = (&placed.event, placed.event.process);
+        let event = &placed.event;
+        let process = placed.event.process;
         let at = |what| ReadError { line: placed.spot.line, column: placed.column, what };
         if let Some(open) = history.open_operation(process).filter(|_| event.kind != EventKind::Invoke) {
             let contrast = |found: String, invoked: String| {
@@ -54,7 +55,8 @@ fn on_key(f: &str, key: &Value) -> String {
 
 /// Returns true if `response` has a value that looks like an argument, but is not the invoked one.
 fn alters_argument(response: &Event, invocation: &Operation) -> bool {
-    let (found, invoked) = (&response.value, &invocation.value);
+    let found = &response.value;
+    let invoked = &invocation.value;
     response.kind == EventKind::Ok
         && matches!(response.f.as_str(), "write" | "cas" | "put" | "enqueue" | "transfer")
         && found != invoked

@@ -18,7 +18,8 @@ use crate::checker::value::Value;
 pub(super) fn read(text: &str, sink: Sink<'_>) -> Result<usize, Flaw> {
     let offset_of = |part: &str| part.as_ptr().addr() - text.as_ptr().addr();
     let is_log = text.lines().any(|line| logged(line).is_some());
-    let (mut operations, mut skipped) = (0, 0);
+    let mut operations = 0;
+    let mut skipped = 0;
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
         if line.len() > EVENT_BYTES_MAX {
             return Err(Flaw::too_long(offset_of(line)));

@@ -188,9 +188,11 @@ mod tests {
                     |_| BankOp::Transfer(account(&mut prng), account(&mut prng), prng.between(1, 4));
                 (0..count).map(transfer).collect()
             };
-            let (open, lost) = (transfers(5), transfers(2));
+            let open = transfers(5);
+            let lost = transfers(2);
             // The total is preserved, but not every split of it is reachable.
-            let (one, other) = (prng.between(97, 103), prng.between(97, 103));
+            let one = prng.between(97, 103);
+            let other = prng.between(97, 103);
             let seen: Vec<(Account, u64)> = vec![(0, one), (1, other), (2, 300 - one - other)];
             let lost_max = prng.below(3) as usize;
             let apply = |set: &[usize]| {

@@ -83,7 +83,8 @@ struct Passages {
 impl Passages {
     fn read(operations: &[Timed<QueueOp>]) -> Self {
         let mut by_value: BTreeMap<u32, (Vec<Effect>, Vec<Effect>)> = BTreeMap::new();
-        let (mut empties, mut takers) = (Vec::new(), Vec::new());
+        let mut empties = Vec::new();
+        let mut takers = Vec::new();
         for (index, timed) in operations.iter().enumerate() {
             let effect = Effect { index, begin: timed.invoked, end: timed.returned.unwrap_or(u64::MAX) };
             match timed.op {
@@ -227,7 +228,10 @@ fn in_order(passages: &[Passage]) -> Result<Vec<usize>, Vec<usize>> {
     let mut done = vec![false; passages.len()];
     // For each passage, the number of its two ends that are no longer blocked.
     let mut free = vec![0_u8; passages.len()];
-    let (mut entering, mut leaving, mut entered, mut left) = (0, 0, 0, 0);
+    let mut entering = 0;
+    let mut leaving = 0;
+    let mut entered = 0;
+    let mut left = 0;
     let mut ready: Vec<usize> = Vec::new();
     let mut order = Vec::with_capacity(passages.len());
     while order.len() < passages.len() {
@@ -237,7 +241,8 @@ fn in_order(passages: &[Passage]) -> Result<Vec<usize>, Vec<usize>> {
         while done[leave_ends[left]] {
             left += 1;
         }
-        let (one, other) = (enter_ends[entered], leave_ends[left]);
+        let one = enter_ends[entered];
+        let other = leave_ends[left];
         let leave_by = passages[other].leave_end();
         let enter_by = passages[one].enter.end.min(leave_by);
         while let Some(at) = enter_begins.get(entering).filter(|at| passages[**at].enter.begin <= enter_by) {
@@ -262,7 +267,8 @@ fn in_order(passages: &[Passage]) -> Result<Vec<usize>, Vec<usize>> {
 /// Orders the operations of `passages`, each as early as possible.
 fn effects_in_order(passages: impl Iterator<Item = Passage>) -> Vec<usize> {
     let mut effects: Vec<(u64, usize, u8, usize)> = Vec::new();
-    let (mut entered, mut left) = (0, 0);
+    let mut entered = 0;
+    let mut left = 0;
     for (number, passage) in passages.enumerate() {
         entered = passage.enter.begin.max(entered);
         if passage.is_moment {

@@ -86,7 +86,8 @@ impl Layout {
     pub fn make_room(&mut self, operations: &[Timed<RegisterOp>], unplaced: &[(usize, Held)]) -> bool {
         let mut has_moved = false;
         for &(index, value) in unplaced {
-            let (begin, end) = (operations[index].invoked, end(operations, index));
+            let begin = operations[index].invoked;
+            let end = end(operations, index);
             let open = self.moments.partition_point(|(block, _, _)| block.last_begin < end);
             let found =
                 self.moments[..open].iter().enumerate().rev().take(MOVABLE_MAX).find_map(|(at, moved)| {

@@ -15,7 +15,8 @@ pub fn explains<M: Model>(timeline: &Timeline<'_, M>, limits: Limits) -> bool {
     let mut sweep = Sweep::new(timeline, narrow);
     let mut checkpoints = Checkpoints { all: vec![(0, sweep.position.clone())], configurations: 0 };
     // The furthest event at which the search got stuck, and the number of failures near it.
-    let (mut hard, mut failures) = (0, 0_u32);
+    let mut hard = 0;
+    let mut failures = 0_u32;
     let mut at = 0;
     while let Some(event) = timeline.events.get(at) {
         match sweep.pass(event) {

@@ -147,7 +147,8 @@ impl Scenario {
                 continue;
             }
             let other = draw.pick(&others);
-            let (start_ms, lasts_ms) = (other.at_ns / MILLISECOND, other.lasts_ns / MILLISECOND);
+            let start_ms = other.at_ns / MILLISECOND;
+            let lasts_ms = other.lasts_ns / MILLISECOND;
             fault.at_ns =
                 draw.between(start_ms, (start_ms + lasts_ms * 5 / 4).min(length_ms - 1)) * MILLISECOND;
             *sent_ns = start_ms.saturating_sub(draw.between(1, length_ms / 10)) * MILLISECOND;
@@ -161,7 +162,8 @@ impl Scenario {
         let mut draw = randomness.draw(Purpose::Client, 0, &[]);
         let count = *draw.pick(&settings.requests);
         let burst_max = *draw.pick(&[1, 4, 8]);
-        let (ticks, burst_ticks) = (self.length_ns / TICK_NS, 4 * self.net.delay_ns / TICK_NS);
+        let ticks = self.length_ns / TICK_NS;
+        let burst_ticks = 4 * self.net.delay_ns / TICK_NS;
         let mut times = Vec::new();
         while times.len() < count {
             let first = draw.below(ticks - burst_ticks);

@@ -107,7 +107,8 @@ fn a_link_repeats_a_run_of_old_messages_late_and_in_order_even_if_it_is_cut() {
 fn a_crash_tears_unsynced_writes_and_a_kill_does_not() {
     let [crash, kill] =
         ["crash", "kill"].map(|word| format!(r#"{{ {word} = {{ at = "1s", nodes = [1], for = "1s" }} }}"#));
-    let (whole, torn) = (["[7, 7]"], ["[0, 0]", "[0, 7]", "[7, 0]", "[7, 7]"]);
+    let whole = ["[7, 7]"];
+    let torn = ["[0, 0]", "[0, 7]", "[7, 0]", "[7, 7]"];
     assert_eq!(Vec::from_iter(found(&crash, &["write"])), torn);
     assert_eq!(Vec::from_iter(found(&crash, &["write", "sync"])), whole);
     assert_eq!(Vec::from_iter(found(&kill, &["write"])), whole);

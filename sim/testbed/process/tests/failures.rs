@@ -142,7 +142,8 @@ fn an_ignored_invariant_is_not_checked() {
 
 #[test]
 fn a_stopped_shrink_returns_its_input_and_nondeterminism_is_not_shrunk() {
-    let (counts, hidden) = (with("count"), with("hidden"));
+    let counts = with("count");
+    let hidden = with("hidden");
     let scenario = counts.draw(1).expect("a scenario");
     let shrunk = counts.shrink(&scenario, &|| true).expect("the run fails");
     assert!(!shrunk.finished && shrunk.scenario == scenario);
@@ -155,7 +156,8 @@ fn the_text_of_a_guest_stays_text() {
     let testbed = with("panic");
     let scenario = testbed.draw(1).expect("a scenario");
     let report = testbed.run(&scenario);
-    let (page, what) = (page("run", "replay", &scenario, &report), report.failure.expect("it panics").what);
+    let page = page("run", "replay", &scenario, &report);
+    let what = report.failure.expect("it panics").what;
     assert!(what.contains("</script> broke") && !what.contains('\u{1b}'), "{what}");
     assert!(page.contains("\\u003c/script> broke") && !page.contains("</script> broke"));
 }

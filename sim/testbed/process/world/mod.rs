@@ -170,7 +170,8 @@ impl<'a, P: Process> World<'a, P> {
         let randomness = Randomness::new(scenario.seed, 0);
         let machine = |node| {
             let mut draw = randomness.draw(Purpose::Clock, node, &[]);
-            let (origin, most) = (draw.below(1000) * SECOND, scenario.drift_ppm);
+            let origin = draw.below(1000) * SECOND;
+            let most = scenario.drift_ppm;
             let drift_ppm = draw.below(2 * u64::from(most) + 1) as i32 - most as i32;
             Machine {
                 process: None,
@@ -350,7 +351,9 @@ impl<'a, P: Process> World<'a, P> {
     }
 
     fn record(&mut self, node: u64, event: Event) {
-        let (at_ns, outputs, state) = (self.now.as_nanos(), Vec::new(), String::new());
+        let at_ns = self.now.as_nanos();
+        let outputs = Vec::new();
+        let state = String::new();
         self.steps.push(Step { at_ns, node, event, outputs, role: None, state });
     }
 

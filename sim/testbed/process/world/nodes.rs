@@ -17,7 +17,8 @@ use crate::time::WorldTime;
 impl<P: Process> World<'_, P> {
     /// Starts a node, unless it runs or another fault keeps it down.
     pub(super) fn start(&mut self, node: u64) -> Result<(), Box<Failure>> {
-        let (at, now) = (self.now, self.clocks(node));
+        let at = self.now;
+        let now = self.clocks(node);
         let machine = self.machine(node);
         if machine.process.is_some() || machine.down_until > at {
             return Ok(());
@@ -208,7 +209,8 @@ impl<P: Process> World<'_, P> {
                 }
                 let arrivals = self.links.send(&sent, &message);
                 for due in arrivals.into_iter().flatten() {
-                    let (sent, message) = (sent.clone(), message.clone());
+                    let sent = sent.clone();
+                    let message = message.clone();
                     self.schedule(due, Due::Input(to, Arrival::Message { sent, message, is_repeat: false }));
                 }
                 Output::Send { sent, is_lost: arrivals[0].is_none() }
@@ -233,7 +235,8 @@ impl<P: Process> World<'_, P> {
             }
             Effect::Sync(token) => {
                 let machine = self.machine(node);
-                let ((id, due), boot) = (machine.disk.sync(at), machine.boots);
+                let (id, due) = machine.disk.sync(at);
+                let boot = machine.boots;
                 machine.syncs.push_back((id, token));
                 self.schedule(due, Due::Input(node, Arrival::Synced { boot }));
                 Output::Sync(token)

@@ -45,7 +45,8 @@ impl Seeds {
 
     /// Returns the seeds in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u64> + use<> {
-        let (last, step) = (self.last, self.shard.map_or(1, |shard| shard.of));
+        let last = self.last;
+        let step = self.shard.map_or(1, |shard| shard.of);
         let first = self.shard.map_or(Some(self.first), |shard| first_of(shard, self.first));
         std::iter::successors(first, move |seed| seed.checked_add(step)).take_while(move |seed| *seed <= last)
     }
@@ -53,7 +54,8 @@ impl Seeds {
 
 /// Returns the first seed of `shard` that is at least `seed`.
 fn first_of(shard: Shard, seed: u64) -> Option<u64> {
-    let (rest, wanted) = (seed % shard.of, shard.index - 1);
+    let rest = seed % shard.of;
+    let wanted = shard.index - 1;
     let ahead = if wanted >= rest { wanted - rest } else { shard.of - (rest - wanted) };
     seed.checked_add(ahead)
 }

@@ -96,7 +96,8 @@ impl LogSettings {
             };
         }
         let limit = |key| next.given(key).parse::<u64>().ok().filter(|_| next.has_policy("delete"));
-        let (age, bytes) = (limit(AGE).map(|ms| Nanos::from_millis(1).times(ms)), limit(BYTES));
+        let age = limit(AGE).map(|ms| Nanos::from_millis(1).times(ms));
+        let bytes = limit(BYTES);
         (next.config.retain_age, next.config.retain_bytes) = (age, bytes);
         let sets_retention =
             changes.iter().any(|(key, value)| value.is_some() && (key == AGE || key == BYTES));

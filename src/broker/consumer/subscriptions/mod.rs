@@ -161,13 +161,14 @@ impl Subscriptions {
             deliveries_max,
             worker,
         };
-        let (terms, request) = (Arc::new(terms), Arc::new(request));
+        let terms = Arc::new(terms);
+        let request = Arc::new(request);
         self.opening.insert(call, Arc::clone(&terms));
         let wanted = Arc::clone(&request);
         let resolve = move |cx: &mut Context<'_>| {
             check(&terms)?;
-            let (found, member) =
-                (topic_set::resolve(cx, &wanted.topics)?, member_id(cx, &terms.subscription_id)?);
+            let found = topic_set::resolve(cx, &wanted.topics)?;
+            let member = member_id(cx, &terms.subscription_id)?;
             Ok((member, topic_set::joins(cx, &found, (&terms.group, &terms.options), member, Lookup::First)?))
         };
         self.tasks
@@ -478,7 +479,8 @@ impl Subscriptions {
         (request, member): (Arc<SubscribeTopics>, MemberId),
         joined: SortedSet<u32>,
     ) {
-        let (wanted, known) = (Arc::clone(&request), joined.clone());
+        let wanted = Arc::clone(&request);
+        let known = joined.clone();
         let search = self.tasks.spawn(
             shared,
             move |cx| await_matches(cx, &wanted, member, &known),

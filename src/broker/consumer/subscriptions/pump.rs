@@ -199,8 +199,9 @@ impl Subscriptions {
             window.enter((partition.id, delivery.grant), grant.received, Some(delivery.until));
             window.limit((partition.id, delivery.grant), term);
             shared.report_delivery((partition, &membership.group), &delivery, accepted, event.traced());
-            let (partition, membership, ack_timeout) =
-                (partition.clone(), Arc::clone(membership), options.ack_timeout);
+            let partition = partition.clone();
+            let membership = Arc::clone(membership);
+            let ack_timeout = options.ack_timeout;
             deliveries.push(Delivered { partition, membership, delivery, ack_timeout, accepted, event });
         }
     }
@@ -208,7 +209,8 @@ impl Subscriptions {
     /// Passes the window's size on to the partitions. Each change is a command, so small changes of a
     /// paced window are left out.
     fn adjust_credits(&mut self, shared: &mut Shared, subscription: &mut Subscription, size: usize) {
-        let (before, paced) = (subscription.granted_size, subscription.window.paced_limit());
+        let before = subscription.granted_size;
+        let paced = subscription.window.paced_limit();
         if paced.is_none() || size.abs_diff(before) * 4 >= before {
             subscription.granted_size = size;
             let share = u32_of(size.div_ceil(subscription.feeds.len().max(1)));
@@ -221,7 +223,8 @@ impl Subscriptions {
         {
             subscription.is_reported_slow = true;
             let Join { partition, membership, .. } = &*self.feeds.get(*feed).join;
-            let (topic, group) = (partition.topic.name.clone(), membership.group.clone());
+            let topic = partition.topic.name.clone();
+            let group = membership.group.clone();
             shared.scheduler.report(Report::SlowConsumer { topic, group, window });
         }
     }

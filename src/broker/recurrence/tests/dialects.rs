@@ -183,7 +183,8 @@ fn croner_and_the_translation_agree_on_every_expression_that_both_accept() {
     ];
     let years = ["*", "2028", "2027-2040/3", "*/2", "*/1"];
     let start = NOW.parse::<Timestamp>().unwrap().to_zoned_datetime(TimeZone::UTC).datetime();
-    let (mut dice, mut compared) = (Dice(1), 0);
+    let mut dice = Dice(1);
+    let mut compared = 0;
     for _ in 0..1000 {
         let fields: [&[&str]; 7] = [&times, &times, &times, &days, &months, &weekdays, &years];
         let words = fields.map(|choices| *dice.pick(choices));
@@ -192,7 +193,8 @@ fn croner_and_the_translation_agree_on_every_expression_that_both_accept() {
         else {
             continue;
         };
-        let (stored, translated) = (Calendar::parse(&expression).unwrap(), fields.calendar().unwrap());
+        let stored = Calendar::parse(&expression).unwrap();
+        let translated = fields.calendar().unwrap();
         assert_eq!(stored.follows_elapsed_time, translated.follows_elapsed_time, "{expression}");
         for _ in 0..4 {
             let from = start + jiff::SignedDuration::from_secs(dice.below(60_000_000).try_into().unwrap());
@@ -220,7 +222,8 @@ fn damaged_text_is_refused_or_yields_ascending_instants() {
         "@every 5m",
     ];
     let noise: Vec<char> = "0179*/,-#?+LWH@()\"= é“\n\0".chars().collect();
-    let (mut dice, mut accepted) = (Dice(2), 0);
+    let mut dice = Dice(2);
+    let mut accepted = 0;
     for _ in 0..3000 {
         let mut text: Vec<char> = dice.pick(&valid).chars().collect();
         for _ in 0..=dice.below(2) {

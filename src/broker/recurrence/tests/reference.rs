@@ -21,12 +21,15 @@ impl Drawn {
         if dice.below(10) < stars_in_ten {
             return Self("*".to_owned(), [true; 60]);
         }
-        let (mut items, mut set) = (Vec::new(), [false; 60]);
+        let mut items = Vec::new();
+        let mut set = [false; 60];
         for _ in 0..=dice.below(3) {
             let first = (usize::try_from(near).unwrap() - min + count - 1 + dice.below(3)) % count;
             let first = if dice.below(4) == 0 { dice.below(count) } else { first };
-            let (length, step) = (dice.below(count / 2), 1 + dice.below(count / 2));
-            let (a, b) = (min + first, min + (first + length) % count);
+            let length = dice.below(count / 2);
+            let step = 1 + dice.below(count / 2);
+            let a = min + first;
+            let b = min + (first + length) % count;
             let (text, first, length, step) = match dice.below(12) {
                 0 => (format!("*/{step}"), 0, count - 1, step),
                 1 => (format!("{a}/{step}"), first, count - 1 - first, step),
@@ -60,7 +63,8 @@ impl Daemon {
     /// Fixed times are caught up from the latest time that the clock has ever shown.
     fn run(&self, clock: &[(i64, DateTime)]) -> Vec<i64> {
         let is_fixed = !self.0[..2].iter().any(|field| field.0.contains(['*', '/']));
-        let (mut latest, mut fired) = (clock[0].1, Vec::new());
+        let mut latest = clock[0].1;
+        let mut fired = Vec::new();
         for &(at, shown) in &clock[1..] {
             let mut fires = !is_fixed && self.matches(shown);
             while is_fixed && latest < shown {
@@ -88,7 +92,8 @@ fn compare(dice: &mut Dice, name: &str, change: Timestamp, rules: usize) {
             Drawn::new(dice, (0, 7), near.weekday().to_sunday_zero_offset(), 7),
         ]);
         let expression = daemon.0.each_ref().map(|field| field.0.as_str()).join(" ");
-        let (rule, fired) = (rule(&expression, name, 0).unwrap(), daemon.run(&clock));
+        let rule = rule(&expression, name, 0).unwrap();
+        let fired = daemon.run(&clock);
         let close = change.as_millisecond() - 3_600_000 + i64::try_from(dice.below(7_200_000)).unwrap();
         for after in [clock[0].0, close] {
             let expected: Vec<i64> = fired.iter().copied().filter(|at| *at > after).collect();
@@ -129,7 +134,8 @@ fn random_rules_agree_with_the_daemon_at_unusual_changes() {
 
 #[test]
 fn random_rules_agree_with_the_daemon_in_every_zone() {
-    let (mut dice, mut compared) = (Dice(4), 0);
+    let mut dice = Dice(4);
+    let mut compared = 0;
     for name in jiff::tz::TimeZoneDatabase::bundled().available() {
         let changes = changes(name.as_str(), "2010-01-01T00:00Z", 30);
         if !changes.is_empty() {

@@ -134,7 +134,8 @@ pub(crate) fn context(verb: &ContextVerb) -> anyhow::Result<Answer> {
 
 fn list(Contexts { current, profiles }: &Contexts) -> Answer {
     let word = |is_so: bool| if is_so { "yes" } else { "no" }.to_owned();
-    let (mut rows, mut json) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut json = Vec::new();
     for (name, profile @ Profile { server, token, token_file, .. }) in profiles {
         let is_current = current.as_ref() == Some(name);
         let has_tls = profile.has_tls_files() || server.iter().any(|address| address.starts_with("https://"));

@@ -28,7 +28,8 @@ impl Table {
     /// Finds the header among the first lines. The lines above it are a title.
     pub(super) fn find(first: Line, lines: &mut Lines) -> anyhow::Result<Self> {
         let mut readers = DELIMITERS.map(|delimiter| ReaderBuilder::new().delimiter(delimiter).build());
-        let (mut next, mut without_id) = (Some(first), None);
+        let mut next = Some(first);
+        let mut without_id = None;
         for _ in 0..=TITLE_LINES_MAX {
             let Some(line) = next else { break };
             ensure!(
@@ -186,11 +187,14 @@ fn extend(text: &mut String, first: u64, lines: &mut Lines) -> anyhow::Result<bo
 fn split(reader: &mut Reader, text: &str) -> Split {
     reader.reset();
     let line = [text.as_bytes(), b"\n"].concat();
-    let (mut rest, mut cell, mut cells) = (&line[..], vec![0; line.len()], Vec::new());
+    let mut rest = &line[..];
+    let mut cell = vec![0; line.len()];
+    let mut cells = Vec::new();
     loop {
         let (result, read, written) = reader.read_field(rest, &mut cell);
         let ReadFieldResult::Field { record_end } = result else { return Split::Open };
-        let (raw, value) = (&rest[..read.saturating_sub(1)], String::from_utf8_lossy(&cell[..written]));
+        let raw = &rest[..read.saturating_sub(1)];
+        let value = String::from_utf8_lossy(&cell[..written]);
         if raw.trim_ascii_start().starts_with(b"\"")
             && raw.trim_ascii_end() != format!("\"{}\"", value.replace('"', "\"\"")).as_bytes()
         {

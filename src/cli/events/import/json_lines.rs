@@ -16,7 +16,8 @@ pub(super) fn row(line: &str) -> Result<Row, String> {
     }
     // Files that were joined have a byte-order mark at each start.
     let Fields(fields) = parse(line.trim_start_matches('\u{feff}').trim_end())?;
-    let (mut row, mut seen) = (Row::default(), Vec::new());
+    let mut row = Row::default();
+    let mut seen = Vec::new();
     for (name, value) in fields {
         if name.eq_ignore_ascii_case("meta") {
             for (key, value) in parse::<Option<Fields<'_>>>(value.get())?.map_or_else(Vec::new, |meta| meta.0)
@@ -64,7 +65,10 @@ fn parse<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, String> {
 
 /// Returns the deepest nesting of arrays and objects.
 fn depth(json: &str) -> usize {
-    let (mut depth, mut deepest, mut is_in_string, mut is_escaped) = (0_usize, 0, false, false);
+    let mut depth = 0_usize;
+    let mut deepest = 0;
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     for byte in json.bytes() {
         match byte {
             _ if is_escaped => is_escaped = false,

@@ -22,8 +22,8 @@ type Parsed = Vec<(u64, Result<pb::Event, String>)>;
 
 fn parse(file: impl Into<Vec<u8>>, order: Option<DateOrder>) -> anyhow::Result<Parsed> {
     let mut rows = Rows::new(Lines::new(Box::new(Cursor::new(file.into())), None)?)?;
-    let (mut reading, mut parsed) =
-        (Reading::new("t", Some(TimeZone::UTC), order, &[], SystemTime::UNIX_EPOCH), Vec::new());
+    let mut reading = Reading::new("t", Some(TimeZone::UTC), order, &[], SystemTime::UNIX_EPOCH);
+    let mut parsed = Vec::new();
     while let Some((line, row)) = rows.next()? {
         parsed.push((line, row.and_then(|row| reading.event(row)).map(|event| event.message)));
     }

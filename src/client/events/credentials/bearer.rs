@@ -212,7 +212,8 @@ mod tests {
 
     #[test]
     fn only_the_end_of_a_header_block_gains_a_frame_wherever_writes_split() {
-        let (preface, added) = (vec![1; PREFACE_BYTES], frame(9, 4, b"\x1f\x08\x08Bearer x"));
+        let preface = vec![1; PREFACE_BYTES];
+        let added = frame(9, 4, b"\x1f\x08\x08Bearer x");
         // The payload of this DATA frame looks like a HEADERS frame.
         let data = frame(0, 4, &frame(1, 4, b"no"));
         let input = [&*preface, &frame(1, 5, b"ab"), &data, &frame(1, 0, b"c"), &frame(9, 4, b"")].concat();

@@ -28,7 +28,8 @@ type Block<K, V> = Arc<[(K, V); BLOCK_ENTRIES]>;
 
 impl<K, V> Default for Leaf<K, V> {
     fn default() -> Self {
-        let (fingerprints, blocks) = ([0; ENTRIES_MAX], Default::default());
+        let fingerprints = [0; ENTRIES_MAX];
+        let blocks = Default::default();
         Self { len: 0, descends: true, lowest: None, fingerprints, blocks }
     }
 }
@@ -44,7 +45,8 @@ impl<K: Numbered, V: Copy> Leaf<K, V> {
 
     /// Prefetches the leaf's cache lines by touching each, so that the misses overlap.
     pub(super) fn fetch(&self) {
-        let ([first, .., last], [front, .., back]) = (&self.fingerprints, &self.blocks);
+        let [first, .., last] = &self.fingerprints;
+        let [front, .., back] = &self.blocks;
         let middle = (self.fingerprints[ENTRIES_MAX / 2], self.blocks[self.blocks.len() / 2].is_some());
         black_box((self.len, *first, *last, front.is_some(), back.is_some(), middle));
     }
@@ -138,7 +140,8 @@ impl<K: Numbered, V: Copy> Leaf<K, V> {
 
     /// Moves the entries whose keys satisfy the predicate into a new leaf.
     pub(super) fn split_off(&mut self, should_move: impl Fn(&K) -> bool) -> Self {
-        let (mut other, len) = (Self::default(), self.len());
+        let mut other = Self::default();
+        let len = self.len();
         (self.len, self.descends, self.lowest) = (0, true, None);
         for place in 0..len {
             let entry = *self.entry(place);

@@ -148,7 +148,8 @@ impl<K: Numbered, V: Copy> Branch<K, V> {
     /// Returns that digit and the upper part.
     fn split(&mut self, place: usize, number: u128) -> Option<(u8, Node<K, V>)> {
         let digit = |number| digit(number, self.shift);
-        let (new, child) = (digit(number), &mut self.children[place]);
+        let new = digit(number);
+        let child = &mut self.children[place];
         match child {
             Node::Branch(branch) => match new.cmp(&digit(branch.prefix)) {
                 Ordering::Less => Some((digit(branch.prefix), core::mem::take(child))),

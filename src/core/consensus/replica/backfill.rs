@@ -48,7 +48,8 @@ impl Replica {
         entries: Vec<Entry>,
     ) -> Result<Vec<Entry>, Discard> {
         let Some(archived) = self.backfill_after else { return Ok(entries) };
-        let (base, applied) = (self.log.base_op(), self.applied);
+        let base = self.log.base_op();
+        let applied = self.applied;
         let is_wanted =
             |entry: &Entry| entry.op() > archived && entry.op() <= applied && commit.covers(entry.op());
         let (wanted, others): (Vec<Entry>, Vec<Entry>) = entries.into_iter().partition(is_wanted);

@@ -96,7 +96,8 @@ pub(super) fn recover(
 /// Returns the lowest base from which the journal's entries chain up to the snapshot.
 fn lowest_base(snapshot: &EntryHeader, recovered: &RecoveredLog) -> Base {
     let mut base = Base::entry(*snapshot);
-    let (mut op, mut hash) = (snapshot.op(), snapshot.hash());
+    let mut op = snapshot.op();
+    let mut hash = snapshot.hash();
     while let Some((_, entry)) = recovered.entries.get(&op).filter(|(_, entry)| entry.header().hash() == hash)
     {
         let (Some(below), Some(parent)) = (op.previous(), Base::parent_of(entry.header())) else { break };

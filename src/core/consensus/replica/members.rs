@@ -94,7 +94,8 @@ impl Members {
 
     /// Returns the indexes of all voters and learners except this node.
     pub(super) fn others(&self) -> impl Iterator<Item = usize> + Clone + use<> {
-        let (me, count) = (self.me, self.taking_part());
+        let me = self.me;
+        let count = self.taking_part();
         (0..count).filter(move |index| *index != me)
     }
 

@@ -135,7 +135,8 @@ impl Replica {
             return Err(Discard::OutOfPlace);
         }
         let Status::Primary(primary) = &mut self.status else { return Err(Discard::OutOfPlace) };
-        let (read_rounds, asked) = (&mut primary.read_rounds, ReadRequest { from, token });
+        let read_rounds = &mut primary.read_rounds;
+        let asked = ReadRequest { from, token };
         if read_rounds.waiting.contains(&asked) || read_rounds.late.contains(&asked) {
             // The round's messages may be lost, and the replica that triggered it may have stopped
             // retrying.
@@ -179,7 +180,8 @@ impl Replica {
         if self.may_be_in_old_epoch() {
             return;
         }
-        let (commit, me) = (self.commit, self.members.me());
+        let commit = self.commit;
+        let me = self.members.me();
         let Status::Primary(primary) = &mut self.status else { return };
         let read_rounds = &mut primary.read_rounds;
         read_rounds.waiting = core::mem::take(&mut read_rounds.late);
@@ -245,7 +247,8 @@ impl Replica {
         if u64_of(read_rounds.confirmed.len()) < quorum {
             return;
         }
-        let (index, waiting) = (read_rounds.index, core::mem::take(&mut read_rounds.waiting));
+        let index = read_rounds.index;
+        let waiting = core::mem::take(&mut read_rounds.waiting);
         if waiting.is_empty() {
             return;
         }

@@ -191,7 +191,8 @@ impl Replica {
             let phase = if whole { self.collecting() } else { Phase::Silent };
             Status::ViewChange(ViewChange { message, phase })
         } else if leads && is_fresh {
-            let (commit, head) = (self.commit, self.log.head_op());
+            let commit = self.commit;
+            let head = self.log.head_op();
             Status::Primary(Primary::new(commit, head, self.members.len(), Monotonic::default()))
         } else if leads {
             let message = self.view_change_message(self.commit, &self.suffix_headers());

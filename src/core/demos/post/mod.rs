@@ -237,7 +237,8 @@ mod tests {
         (1..=3000).for_each(|number| state.put(number, id(number), Letter::UnderWay));
         state.end(id(7), &SideEffectOutcome::GivenUp { attempts: 3, why: Blob::from(b"no".to_vec()) });
         let mut restored = PostState::default();
-        let (mut cursor, mut slices) = (Some(Cursor::START), 0);
+        let mut cursor = Some(Cursor::START);
+        let mut slices = 0;
         while let Some(from) = cursor {
             let mut slice = alloc::vec::Vec::new();
             cursor = Post.snapshot(&state, from, &mut slice);

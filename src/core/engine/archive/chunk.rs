@@ -248,11 +248,15 @@ impl ChunkHead {
     /// Parses the head's fields. The last entry's time stays unset, because only the index holds
     /// it.
     fn fields(reader: &mut ByteReader<'_>, hash: Hash) -> Result<Self, Truncated> {
-        let (group, entries, number) = (GroupId::new(reader.u32()?), reader.u32()?, reader.u64()?);
+        let group = GroupId::new(reader.u32()?);
+        let entries = reader.u32()?;
+        let number = reader.u64()?;
         let first_op = Op::new(reader.u64()?);
         let parent = Hash::from_bytes(reader.array()?);
-        let (last, index) = (Hash::from_bytes(reader.array()?), Hash::from_bytes(reader.array()?));
-        let (bytes, names) = (reader.u64()?, reader.u32()?);
+        let last = Hash::from_bytes(reader.array()?);
+        let index = Hash::from_bytes(reader.array()?);
+        let bytes = reader.u64()?;
+        let names = reader.u32()?;
         reader.take(4)?;
         let names = usize_of(u64::from(names)).min(NAMES_MAX);
         let earlier = (0..names).map(|_| ChunkName::take(reader)).collect::<Result<_, _>>()?;
@@ -318,7 +322,8 @@ pub(in crate::engine) fn entry_in(
     group: GroupId,
     op: Op,
 ) -> Option<Entry> {
-    let (start, end) = (usize_of(place.start.checked_sub(from)?), usize_of(place.end.checked_sub(from)?));
+    let start = usize_of(place.start.checked_sub(from)?);
+    let end = usize_of(place.end.checked_sub(from)?);
     let bytes = read.get(start..end.min(read.len()))?;
     let header = EntryHeader::from_layout(bytes).ok()?;
     let length = usize_of(archived_bytes(&header));

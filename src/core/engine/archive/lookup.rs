@@ -76,7 +76,8 @@ impl Lookup {
         id: DiskOpId,
         out: &mut DiskOut<'_>,
     ) -> Self {
-        let (group, chunk) = (meta.group, meta.newest);
+        let group = meta.group;
+        let chunk = meta.newest;
         let lookup =
             Self { asker, group, sought, chunk, step: Step::Head, again: false, id, wanted: HEAD_BYTES };
         lookup.read(out);

@@ -317,10 +317,15 @@ pub(in crate::engine) fn read_head(bytes: &[u8], generation: u64, at: u64) -> Re
     let number = reader.u64()?;
     let previous = Hash::from_bytes(reader.array()?);
     let barrier = reader.u64()?;
-    let (found_place, head_checksum) = (reader.u32()?, reader.u32()?);
+    let found_place = reader.u32()?;
+    let head_checksum = reader.u32()?;
     let mut next = || reader.u32().map(|field| usize_of(u64::from(field)));
-    let (flush_bytes, head_bytes, body_bytes) = (next()?, next()?, next()?);
-    let (commits, records, previous_records) = (next()?, next()?, next()?);
+    let flush_bytes = next()?;
+    let head_bytes = next()?;
+    let body_bytes = next()?;
+    let commits = next()?;
+    let records = next()?;
+    let previous_records = next()?;
     let checked = bytes.get(HASHED.end..head_bytes).ok_or(NoHead)?;
     let whole = head_bytes >= HEAD_FIXED_BYTES
         && generation_hashed == generation
@@ -360,7 +365,8 @@ fn read_line(reader: &mut ByteReader<'_>) -> Result<DirectoryLine, NoHead> {
     let kind = RecordKind::from_code(reader.u32()?).ok_or(NoHead)?;
     let group = GroupId::new(reader.u32()?);
     let ordinal = Ordinal::new(reader.u64()?);
-    let (offset, length) = (reader.u32()?, reader.u32()?);
+    let offset = reader.u32()?;
+    let length = reader.u32()?;
     let named = match kind {
         RecordKind::Entry => Named::Entry(read_header(reader)?),
         RecordKind::FaultyEntry => Named::FaultyEntry(read_header(reader)?),

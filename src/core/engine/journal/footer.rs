@@ -75,7 +75,8 @@ impl Footer {
         for _ in 0..count {
             let group = GroupId::new(reader.u32().ok()?);
             let _zero = reader.u32().ok()?;
-            let (op, ordinal) = (Op::new(reader.u64().ok()?), Ordinal::new(reader.u64().ok()?));
+            let op = Op::new(reader.u64().ok()?);
+            let ordinal = Ordinal::new(reader.u64().ok()?);
             groups.push((group, op, ordinal, Hash::from_bytes(reader.array().ok()?)));
         }
         let used = hashed.len() - reader.rest().len();

@@ -329,7 +329,10 @@ impl Manifest {
             SnapshotMeta { group, slot: 0, name }
         };
         let archive = |init: &GroupInit| {
-            let (number, last_op, last_time, bytes) = (1, Op::GENESIS, Timestamp::default(), 0);
+            let number = 1;
+            let last_op = Op::GENESIS;
+            let last_time = Timestamp::default();
+            let bytes = 0;
             let newest = ChunkName { number, last_op, last_time, bytes, hash: Hash::ZERO };
             init.archive.map(|_| ArchiveMeta { group: init.group, first: 1, newest })
         };

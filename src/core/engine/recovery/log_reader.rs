@@ -146,7 +146,8 @@ impl LogReader {
         let footers = 2 * footer_bytes(self.groups);
         let from = usize_of(meta.from);
         let limit = if meta.end.is_some() { bytes.len() } else { bytes.len().saturating_sub(footers) };
-        let (mut at, segment) = (0, self.segments.len());
+        let mut at = 0;
+        let segment = self.segments.len();
         // Scan the entire segment, because any flush may prove that an earlier one was
         // acknowledged.
         while at < limit {
@@ -159,7 +160,8 @@ impl LogReader {
                     } else {
                         None
                     };
-                    let (is_summed, body) = (summed.is_some(), summed.unwrap_or_else(|| head.body(&flush)));
+                    let is_summed = summed.is_some();
+                    let body = summed.unwrap_or_else(|| head.body(&flush));
                     self.flushes.push(Placed { segment, at, head, body, is_summed });
                     at = end;
                 }
@@ -188,7 +190,8 @@ impl LogReader {
     pub(in crate::engine) fn doubtful(&self, assembled: &Assembled, flush_bytes: usize) -> Vec<Span> {
         let span = |index: usize, from: usize, to: usize| {
             let segment = self.segments.get(index)?;
-            let (from, to) = (segment.in_file(from), segment.in_file(to.min(segment.limit)));
+            let from = segment.in_file(from);
+            let to = segment.in_file(to.min(segment.limit));
             (from < to).then_some(Span { meta: segment.meta, from, to })
         };
         if assembled.read.is_err() {
@@ -345,7 +348,8 @@ impl LogReader {
         }
         let acknowledged = head.number <= barrier;
         if !chain.is_continued_by(head) {
-            let (slot, at) = (self.segments[*segment].meta.slot, self.segments[*segment].in_file(*at));
+            let slot = self.segments[*segment].meta.slot;
+            let at = self.segments[*segment].in_file(*at);
             let what = format!("flush {} at offset {at} does not continue the one before it", head.number);
             return if acknowledged { Err(format!("journal segment {slot}: {what}")) } else { Ok(false) };
         }
@@ -393,8 +397,8 @@ impl LogReader {
         let guesses = guesses.into_iter().map(|body_at| Body::read(&directory, &gap.bytes, body_at).records);
         let is_intact = |(_, found): &&(Ordinal, Found)| found.is_intact();
         let best = guesses.max_by_key(|records| records.iter().filter(is_intact).count());
-        let (number, records) =
-            (chain.expected, best.unwrap_or_else(|| Body::read(&directory, &Bytes::new(), 0).records));
+        let number = chain.expected;
+        let records = best.unwrap_or_else(|| Body::read(&directory, &Bytes::new(), 0).records);
         self.find(chain, (segment, gap.begin), number, Damage::Head(RecordName::lost(&records)));
         let held = &self.segments[segment];
         let place = FlushPlace {

@@ -281,7 +281,9 @@ impl Opening {
         let read = Read { snapshots, log, empty, is_full: false };
         if is_there {
             // Recovery finds the journal's end by reading this block, so it must be readable.
-            let (id, file, data) = (ids(), FileId::Segment(meta.slot), vec![0; BLOCK_BYTES].into());
+            let id = ids();
+            let file = FileId::Segment(meta.slot);
+            let data = vec![0; BLOCK_BYTES].into();
             out.push(DiskOp::Write { id, file, offset: meta.from, data });
             out.marks.hit(if meta.from > 0 { Mark::WentOnBehind } else { Mark::WentOnInSpare });
             return self.record(manifest, body, read, ids, out);
@@ -383,7 +385,8 @@ impl Opening {
         let Read { snapshots: FoundSnapshots { bodies: snapshots, lost, incoming }, log, empty, is_full } =
             read;
         let body = manifest.body();
-        let (identity, boot) = (body.identity.clone(), body.boots.last());
+        let identity = body.identity.clone();
+        let boot = body.boots.last();
         let witnessed = body.all_witnessed();
         let coming = body.incoming.map(|meta| IncomingSnapshot::resumed(meta, incoming, ids, out));
         let incoming = body.incoming.map(|meta| (meta.group, meta.name));

@@ -163,7 +163,8 @@ mod tests {
             bytes: alloc::vec![7; 2 * BLOCK_BYTES].into(),
             unreadable: unreadable.to_vec(),
         };
-        let (both, second) = (read(&[0, BLOCK_BYTES]), read(&[BLOCK_BYTES]));
+        let both = read(&[0, BLOCK_BYTES]);
+        let second = read(&[BLOCK_BYTES]);
         let voted = majority([&both, &second, &second]);
         assert_eq!((voted.bytes[0], voted.unreadable), (7, alloc::vec![BLOCK_BYTES]));
     }

@@ -64,7 +64,8 @@ impl Span {
 impl SegmentReads {
     pub(in crate::engine) fn new(spans: impl Iterator<Item = Span>) -> Self {
         let spans: VecDeque<_> = spans.collect();
-        let (unasked, pieces) = (spans.clone(), VecDeque::new());
+        let unasked = spans.clone();
+        let pieces = VecDeque::new();
         Self { spans, unasked, pieces, bytes: BytesMut::new(), unreadable: Vec::new() }
     }
 
@@ -82,7 +83,8 @@ impl SegmentReads {
         while self.pieces.len() < PIECES_AHEAD
             && let Some(span) = self.unasked.front_mut()
         {
-            let (slot, offset) = (span.meta.slot, span.from);
+            let slot = span.meta.slot;
+            let offset = span.from;
             let bytes = PIECE_BYTES.min(span.to - offset);
             span.from += bytes;
             if span.from == span.to {
@@ -123,7 +125,8 @@ impl SegmentReads {
                     self.ask_in_parts(&piece, ids, out);
                 }
                 DiskOutcome::Failed if piece.failures < BLOCK_RETRIES_MAX => {
-                    let (place, failures) = ((piece.offset, piece.bytes), piece.failures + 1);
+                    let place = (piece.offset, piece.bytes);
+                    let failures = piece.failures + 1;
                     self.pieces.push_front(Piece::ask(ids(), piece.slot, place, failures, out));
                 }
                 DiskOutcome::Failed => {

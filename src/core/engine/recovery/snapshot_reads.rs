@@ -49,7 +49,8 @@ impl SnapshotReads {
     pub(in crate::engine) fn new(body: &ManifestBody) -> Self {
         let incoming = body.incoming.iter().copied().map(PendingSnapshot::Incoming);
         let current = body.snapshots.iter().rev().copied().map(PendingSnapshot::Current);
-        let (id, found) = (DiskOpId::default(), FoundSnapshots::default());
+        let id = DiskOpId::default();
+        let found = FoundSnapshots::default();
         Self { id, left: incoming.chain(current).collect(), payloads: Vec::new(), failures: 0, found }
     }
 
@@ -63,7 +64,8 @@ impl SnapshotReads {
             return Some(core::mem::take(&mut self.found));
         };
         self.id = ids();
-        let (file, offset) = (meta.file(), meta.name.offset(self.chunk()));
+        let file = meta.file();
+        let offset = meta.name.offset(self.chunk());
         out.push(DiskOp::Read { id: self.id, file, offset, bytes: meta.name.length(self.chunk()) });
         None
     }
@@ -76,7 +78,8 @@ impl SnapshotReads {
     pub(in crate::engine) fn take(&mut self, done: &DiskDone, marks: &mut dyn Marks) -> bool {
         let Some(pending) = self.left.last().copied().filter(|_| done.id == self.id) else { return false };
         let (PendingSnapshot::Current(meta) | PendingSnapshot::Incoming(meta)) = pending;
-        let (SnapshotMeta { group, name, .. }, index) = (meta, self.chunk());
+        let SnapshotMeta { group, name, .. } = meta;
+        let index = self.chunk();
         let length = u64::from(name.length(index));
         let read = match &done.outcome {
             DiskOutcome::Read(Blob(bytes)) if u64_of(bytes.len()) == length => Some(bytes),

@@ -84,7 +84,8 @@ impl SnapshotName {
 
     /// Returns the range of a chunk's payload in the content.
     fn payload(&self, index: u32) -> core::ops::Range<usize> {
-        let (most, bytes) = (self.payload_bytes_max(), usize_of(self.bytes));
+        let most = self.payload_bytes_max();
+        let bytes = usize_of(self.bytes);
         let from = (usize_of(u64::from(index)) * most).min(bytes);
         from..(from + most).min(bytes)
     }

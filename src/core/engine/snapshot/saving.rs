@@ -62,7 +62,9 @@ impl SavingSnapshot {
         let SnapshotMeta { group, name, .. } = self.meta;
         if next < name.chunks() {
             self.step = Step::Writing(next);
-            let (id, file, offset) = (self.awaited, self.meta.file(), name.offset(next));
+            let id = self.awaited;
+            let file = self.meta.file();
+            let offset = name.offset(next);
             let payload = self.body.payload(usize_of(u64::from(next)));
             out.push(DiskOp::Write { id, file, offset, data: name.seal(group, next, payload).into() });
         } else {

@@ -38,7 +38,9 @@ fn log(count: u64) -> Vec<Entry> {
 
 /// Splits a log into full chunks.
 fn chunks(log: &[Entry]) -> Vec<Vec<Sealed>> {
-    let (mut chunks, mut chunk, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut chunks = Vec::new();
+    let mut chunk = Vec::new();
+    let mut bytes = 0;
     for entry in log {
         chunk.push((*entry.header(), Some(entry.payload().clone())));
         bytes += archived_bytes(entry.header());
@@ -138,7 +140,8 @@ fn every_entry_is_found_by_op_and_time_even_after_a_restart() {
 #[test]
 fn sealing_is_deterministic_and_invalid_chunks_are_rejected() {
     let chunks = chunks(&log(30));
-    let (mut one, mut other) = (bench(archiving(1000)), bench(archiving(2)));
+    let mut one = bench(archiving(1000));
+    let mut other = bench(archiving(2));
     one.seal(&chunks);
     other.seal(&chunks[..2]);
     other = bench(other.disk);
@@ -215,7 +218,8 @@ fn fetched_chunks_arrive_in_order_and_skip_only_what_the_peer_dropped() {
     let mut peer = bench(archiving(3));
     peer.seal(&chunks[..2]);
     let mut bench = bench(archiving(3));
-    let (first, second) = (peer.file(1), peer.file(2));
+    let first = peer.file(1);
+    let second = peer.file(2);
     assert!(!bench.take_file(&second, false), "the first one is missing");
     assert!(bench.take_file(&first, false));
     assert!(bench.take_file(&second, false));

@@ -250,7 +250,9 @@ fn nothing_after_a_recorded_end_is_read_again() {
 #[test]
 fn one_bad_read_of_a_new_manifest_causes_no_further_write() {
     let manifest_writes = |mut bad_reads: u32| {
-        let (mut bench, mut ops, mut writes) = (Harness::unopened(formatted()), Vec::new(), 0);
+        let mut bench = Harness::unopened(formatted());
+        let mut ops = Vec::new();
+        let mut writes = 0;
         bench.engine.start(CLUSTER, NODE, 1, &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
         let opened = bench.drain_with_faults(ops, &mut |op, done| match (op, &done.outcome) {
             (DiskOp::Write { file: FileId::Manifest, .. }, _) => {

@@ -84,7 +84,8 @@ fn records_that_belong_together_share_a_flush() {
     bench.append(Record::HardState { group: GROUP, state: Bytes::from(vec![2; 6000]) });
     let writer = bench.engine.writer().expect("the engine is open");
     writer.append_together(vec![Record::Truncation { group: GROUP, above: Op::new(0) }, big()]);
-    let (mut ops, mut flushes) = (Vec::new(), 0);
+    let mut ops = Vec::new();
+    let mut flushes = 0;
     while bench.engine.wants_flush() {
         bench.engine.flush(Monotonic::default(), &mut DiskOut { ops: &mut ops, marks: &mut NoMarks });
         flushes += 1;

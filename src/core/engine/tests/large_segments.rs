@@ -37,7 +37,8 @@ impl Paced {
             self.act(|engine, now, out| engine.flush(now, out));
             assert_eq!(self.bench.durable, ordinal, "a segment was ready");
             if self.bench.engine.pins().is_some() {
-                let (op, mut body) = (self.last.op(), SnapshotBody::new(config().snapshot_chunk_bytes));
+                let op = self.last.op();
+                let mut body = SnapshotBody::new(config().snapshot_chunk_bytes);
                 body.put(b"state");
                 self.act(|engine, _, out| engine.save_snapshot(GROUP, op, body, out));
                 self.act(|engine, _, out| {
@@ -118,7 +119,8 @@ fn a_disk_without_space_for_a_long_segment_is_not_full() {
 fn a_long_flush_waits_for_no_other_and_a_short_one_does() {
     let config = EngineConfig { flushes_in_flight_max: 1, long_flush_bytes: 100, ..config() };
     let (mut bench, _) = Harness::open_with(config, formatted());
-    let (mut last, mut held) = (identity().groups[0].genesis(), Vec::new());
+    let mut last = identity().groups[0].genesis();
+    let mut held = Vec::new();
     let mut goes = |bytes| {
         let entry = follow_with(&last, 1, bytes);
         last = *entry.header();

@@ -217,7 +217,8 @@ fn a_manifest_with_impossible_contents_is_refused() {
                 manifest.body.snapshots[0] = changed;
             }
             manifest.sequence += 1;
-            let (at, area) = (usize_of(manifest.offsets()[0]), manifest.to_area().expect("it fits"));
+            let at = usize_of(manifest.offsets()[0]);
+            let area = manifest.to_area().expect("it fits");
             file[at..at + area.len()].copy_from_slice(&area);
             let error = Harness::open(disk).map(|(_, opened)| opened).expect_err("the manifest is invalid");
             assert!(error.to_string().contains("names a snapshot of"), "{error}");

@@ -171,7 +171,8 @@ fn a_full_disk_is_probed_periodically_and_the_reserve_is_released() {
     bench.drain(ops).expect("there is space");
     assert!(!bench.disk.0[&FileId::Reserve].is_empty());
     bench.fill();
-    let (mut tries, mut cuts) = (0, 0);
+    let mut tries = 0;
+    let mut cuts = 0;
     for beat in 20..120 {
         let mut ops = Vec::new();
         let out = &mut DiskOut { ops: &mut ops, marks: &mut NoMarks };

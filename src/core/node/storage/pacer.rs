@@ -228,11 +228,13 @@ mod tests {
 
     /// Runs writers that always have a small flush ready. `disk` maps its start to its completion.
     fn run(writers: usize, for_ns: u64, mut disk: impl FnMut(u64) -> u64) -> Outcome {
-        let (mut writers, mut outcome) = (vec![(0, Pacer::default()); writers], Outcome::default());
+        let mut writers = vec![(0, Pacer::default()); writers];
+        let mut outcome = Outcome::default();
         while let Some((next, pacer)) =
             writers.iter_mut().filter(|(next, _)| *next < for_ns).min_by_key(|(next, _)| *next)
         {
-            let (start, end) = (*next, disk(*next));
+            let start = *next;
+            let end = disk(*next);
             start_flush(pacer, start, 0, 2);
             pacer.completed(at(end), at(start));
             *next = pacer.holds_until(at(end)).map_or(end, Monotonic::as_nanos);
@@ -299,7 +301,9 @@ mod tests {
 
     #[test]
     fn large_flushes_and_lone_writes_cause_no_gap_and_no_backoff() {
-        let (mut pacer, mut disk, mut now) = (Pacer::default(), limited(200, 100 * MS), 0);
+        let mut pacer = Pacer::default();
+        let mut disk = limited(200, 100 * MS);
+        let mut now = 0;
         for (second, bytes, writes, is_paced) in
             [(10, UNPACED_BYTES, 2, false), (20, 0, 1, false), (21, 0, 2, true), (22, 0, 1, false)]
         {

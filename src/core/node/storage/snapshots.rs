@@ -36,7 +36,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
             return;
         }
         let writer = group.executor().snapshot(last);
-        let (now, chunk_bytes) = (self.now.monotonic, self.config.engine.snapshot_chunk_bytes);
+        let now = self.now.monotonic;
+        let chunk_bytes = self.config.engine.snapshot_chunk_bytes;
         if let Lifecycle::Running(running) = &mut self.lifecycle {
             running.writing = Some(WritingSnapshot::new(now, id, writer, chunk_bytes));
         }
@@ -61,7 +62,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// it passes the snapshot to the engine.
     pub(in crate::node) fn continue_snapshot(&mut self, effects: &mut NodeEffects) {
         let Lifecycle::Running(running) = &mut self.lifecycle else { return };
-        let (now, chunk_bytes) = (self.now.monotonic, self.config.engine.snapshot_chunk_bytes);
+        let now = self.now.monotonic;
+        let chunk_bytes = self.config.engine.snapshot_chunk_bytes;
         let Some(writing) = running.writing.as_mut().filter(|writing| writing.due() <= now) else { return };
         if !writing.go_on(now, chunk_bytes) {
             self.marks.hit(Mark::SnapshotPiece);
@@ -75,7 +77,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         }
         let Some(WritingSnapshot { group, writer, body, .. }) = running.writing.take() else { return };
         // A newer snapshot may have arrived from a peer meanwhile.
-        let (op, saved) = (writer.op(), self.engine.saved(group));
+        let op = writer.op();
+        let saved = self.engine.saved(group);
         if op > saved || op == saved && self.engine.is_snapshot_rotten(group) {
             self.marks.hit(Mark::SnapshotTaken);
             let out = &mut DiskOut { ops: &mut self.disk_ops, marks: &mut self.marks };
@@ -209,7 +212,8 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
     /// partial transfer is abandoned only after a delay longer than a slow disk explains. The peer
     /// may have lost the snapshot.
     fn is_stalled(&self, running: &Running<A>, transfer: &Transfer) -> bool {
-        let (now, timeouts) = (self.now.monotonic, &self.config.timeouts);
+        let now = self.now.monotonic;
+        let timeouts = &self.config.timeouts;
         let is_lately = |at: &Monotonic| now.since(*at) < timeouts.abdicate;
         let is_heard = |peer| running.heartbeats.heard().get(peer).is_some_and(is_lately);
         transfer.is_exhausted()

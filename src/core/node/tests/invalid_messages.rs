@@ -57,7 +57,8 @@ impl Alone {
             limits: Limits { batch_bytes_max: 8 << 10, command_bytes_max: 4 << 10, ..Limits::default() },
             timeouts: Timeouts::default(),
         };
-        let (disk, done) = (PerfectDisk::default(), VecDeque::new());
+        let disk = PerfectDisk::default();
+        let done = VecDeque::new();
         let mut alone =
             Self { node: Node::new(config, Registers, [9; 32]), ms: 0, disk, done, boot: BootId::default() };
         for op in

@@ -36,7 +36,8 @@ impl Cluster<Registers> {
 }
 
 pub(super) fn command(client: u128, session: SessionId, number: u64, body: &RegisterCommand) -> Command {
-    let (client, number) = (ClientId::new(client), RequestNumber::new(number));
+    let client = ClientId::new(client);
+    let number = RequestNumber::new(number);
     Command { client, session, number, body: Blob::from(codec::encode(body)) }
 }
 
@@ -119,7 +120,8 @@ fn a_retried_request_gets_the_first_answer_and_is_not_executed_again() {
 fn the_session_used_least_recently_makes_room() {
     let mut cluster = Cluster::new(1);
     cluster.run(20);
-    let (first, second) = (cluster.register(1), cluster.register(2));
+    let first = cluster.register(1);
+    let second = cluster.register(2);
     cluster.ask(command(1, first, 1, &read()));
     cluster.register(3);
     let answer = cluster.ask(command(2, second, 1, &read()));

@@ -79,11 +79,13 @@ fn entries() -> impl Strategy<Value = Entry> {
         |(group, kind, view, timestamp, body)| {
             let mut batch = Batch::default();
             if kind == EntryKind::Commands {
-                let (session, number) = (SessionId::new(1), RequestNumber::new(1));
+                let session = SessionId::new(1);
+                let number = RequestNumber::new(1);
                 batch.push(&Command { client: ClientId::new(1), session, number, body });
             }
             let voters = [1, 2, 3].map(NodeId::new).to_vec();
-            let (cluster, kind_of_group) = (ClusterId::new(7), String::from("register"));
+            let cluster = ClusterId::new(7);
+            let kind_of_group = String::from("register");
             let init =
                 GroupInit { cluster, group, kind: kind_of_group, voters, sessions_max: 2, archive: None };
             Entry::next(&init.genesis(), kind, view, timestamp, batch.finish())

@@ -29,7 +29,8 @@ fn every_replica_answers_with_all_commits_that_precede_the_query() {
     let mut cluster = Cluster::new(3);
     cluster.run(1000);
     let session = cluster.register(7);
-    let (key, value) = (Blob::from(b"k".to_vec()), Blob::from(b"v".to_vec()));
+    let key = Blob::from(b"k".to_vec());
+    let value = Blob::from(b"v".to_vec());
     cluster.ask(command(7, session, 1, &RegisterCommand::Write { key, value: value.clone() }));
     for node in 0..3 {
         cluster.step(node, query(10 + crate::types::u64_of(node), b"k", Freshness::Linearizable));

@@ -31,9 +31,11 @@ fn accepted(target: &str) -> (Cluster<Post>, usize, SideEffectId) {
     let mut cluster = Cluster::of(Post, "post", 3);
     cluster.run(1000);
     let session = cluster.register(1);
-    let (target, body) = (target.to_string(), Blob::from(b"hello".to_vec()));
+    let target = target.to_string();
+    let body = Blob::from(b"hello".to_vec());
     let send = PostCommand::Send { target, body, retry: Retry::default() };
-    let (client, number) = (ClientId::new(1), RequestNumber::new(1));
+    let client = ClientId::new(1);
+    let number = RequestNumber::new(1);
     let command = Command { client, session, number, body: Blob::from(codec::encode(&send)) };
     let Answer::Committed { outcome: Outcome::Done(answer), .. } = cluster.ask(command) else {
         panic!("it is accepted")
@@ -93,7 +95,8 @@ fn dead(cluster: &mut Cluster<Post>) -> Vec<Vec<SideEffectId>> {
     cluster.answers.clear();
     for (number, index) in (0..).zip(0..cluster.nodes.len()) {
         let body = Blob::from(codec::encode(&DeadQuery::List { after: None }));
-        let (about, freshness) = (About::Dead, Freshness::Linearizable);
+        let about = About::Dead;
+        let freshness = Freshness::Linearizable;
         let query = Query { number, group: GROUP, about, body, freshness };
         cluster.step(index, NodeInput::Query { route: Route(9), query });
     }

@@ -33,7 +33,8 @@ impl Lone {
         let mut config = config(1);
         let bytes = u32::try_from(MANY * COMMAND_OVERHEAD_BYTES).expect("they are few");
         config.engine.long_flush_bytes = bytes;
-        let (cluster, node) = (config.cluster, config.node);
+        let cluster = config.cluster;
+        let node = config.node;
         let init = |group| GroupInit {
             cluster,
             group,

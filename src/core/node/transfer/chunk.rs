@@ -94,7 +94,9 @@ impl ChunkFetch {
         piece_bytes: u32,
     ) -> Option<(NodeId, RequestChunk)> {
         let to = self.peers.ask(now)?;
-        let (group, number, offset) = (self.group, self.number, u64_of(self.file.len()));
+        let group = self.group;
+        let number = self.number;
+        let offset = u64_of(self.file.len());
         let left = self.length.map_or(u64_of(BLOCK_BYTES), |length| length - offset);
         let bytes = u32::try_from(left).unwrap_or(u32::MAX).min(piece_bytes);
         Some((to, RequestChunk { group, number, offset, bytes }))

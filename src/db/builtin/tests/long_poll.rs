@@ -56,7 +56,8 @@ impl Fixture {
 
     fn does(&mut self, command: &EventsCommand) {
         self.requests += 1;
-        let (client, number) = (ClientId::new(1), RequestNumber::new(self.requests));
+        let client = ClientId::new(1);
+        let number = RequestNumber::new(self.requests);
         let body = command.body();
         let answer = self.cluster.ask(Command { client, session: self.session, number, body });
         assert!(matches!(answer, Answer::Committed { .. }), "{answer}");

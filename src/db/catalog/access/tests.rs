@@ -28,7 +28,8 @@ fn run(state: &mut AccessState, command: AccessCommand) -> AccessAnswer {
 }
 
 fn add(number: usize, name: &str, lifetime_ns: Option<u64>) -> AccessCommand {
-    let (identity, lifetime) = (Some(with(Action::Read, "a*", "*")), lifetime_ns.map(Nanos::from_nanos));
+    let identity = Some(with(Action::Read, "a*", "*"));
+    let lifetime = lifetime_ns.map(Nanos::from_nanos);
     AccessCommand::AddToken { hash: hash(number), name: name.into(), identity, lifetime }
 }
 
@@ -64,7 +65,8 @@ fn a_right_covers_only_its_action_topics_and_groups() {
 
 #[test]
 fn an_invalid_identity_is_refused_and_changes_nothing() {
-    let (mut state, long) = (AccessState::default(), "x".repeat(256));
+    let mut state = AccessState::default();
+    let long = "x".repeat(256);
     let many =
         Identity { rights: vec![with(Action::Read, "a", "*").rights.remove(0); 33], ..Identity::admin() };
     for (name, identity) in [
@@ -174,7 +176,9 @@ fn pages_and_snapshot_slices_add_up_to_the_state() {
             .expect("it cannot fail");
         state.create(format!("topic-{number}"), 1, TopicConfig::default()).expect("a new topic");
     }
-    let (mut copy, mut query, mut pages) = (AccessState::default(), Some(AccessQuery::default()), 0);
+    let mut copy = AccessState::default();
+    let mut query = Some(AccessQuery::default());
+    let mut pages = 0;
     while let Some(page) = query.map(|query| state.access.page(&query, true)) {
         copy.load(&page);
         (query, pages) = (page.next, pages + 1);
@@ -183,7 +187,8 @@ fn pages_and_snapshot_slices_add_up_to_the_state() {
     assert!(state.access.page(&AccessQuery::unless_at(copy.revision()), true).rows.is_empty());
 
     Catalog.migrate(&mut state, Schema::FIRST, Catalog::SCHEMA);
-    let (mut restored, mut cursor) = (CatalogState::default(), Some(Cursor::START));
+    let mut restored = CatalogState::default();
+    let mut cursor = Some(Cursor::START);
     while let Some(from) = cursor {
         let mut slice = Vec::new();
         cursor = Catalog.snapshot(&state, from, &mut slice);
@@ -194,7 +199,8 @@ fn pages_and_snapshot_slices_add_up_to_the_state() {
 
 #[test]
 fn schema_1_refuses_access_commands_and_keeps_its_snapshot() {
-    let (mut state, body) = (CatalogState::default(), AccessCommand::Enable { hash: hash(1) }.body());
+    let mut state = CatalogState::default();
+    let body = AccessCommand::Enable { hash: hash(1) }.body();
     assert_eq!(state.apply(&body, Timestamp::default()), Err(CatalogError::Malformed));
     let mut slice = Vec::new();
     assert_eq!(Catalog.snapshot(&state, Cursor::START, &mut slice), None);

@@ -222,7 +222,8 @@ impl Layout {
         parents: &[u32],
         moves_keys: bool,
     ) -> Result<Vec<Split>, LayoutError> {
-        let (actual, after) = (self.planned_count(partitions), u64::from(from) + u64_of(parents.len()));
+        let actual = self.planned_count(partitions);
+        let after = u64::from(from) + u64_of(parents.len());
         if from != actual {
             return Err(LayoutError::OtherCount { expected: from, actual });
         }

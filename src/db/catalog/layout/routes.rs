@@ -21,10 +21,8 @@ impl CatalogState {
             return;
         }
         let formatted: Vec<GroupId> = self.placement.original_event_groups().collect();
-        let (own, all) = (
-            count((0..positions.start).filter_map(|at| layout.group(number, at, &formatted))),
-            self.partitions_by_group(),
-        );
+        let own = count((0..positions.start).filter_map(|at| layout.group(number, at, &formatted)));
+        let all = self.partitions_by_group();
         let load = |group| ([&own, &all].map(|counts| counts.get(&group).copied().unwrap_or(0)), group);
         let mut loads: BTreeSet<_> = self.placement.shared_groups().map(load).collect();
         for position in positions {
@@ -36,8 +34,8 @@ impl CatalogState {
 
     /// Counts the partitions of each group in the placement map, with the children of pending splits.
     pub(in crate::catalog) fn partitions_by_group(&self) -> BTreeMap<GroupId, u32> {
-        let (formatted, unstored) =
-            (&self.placement.original_event_groups().collect::<Vec<_>>(), Layout::default());
+        let formatted = &self.placement.original_event_groups().collect::<Vec<_>>();
+        let unstored = Layout::default();
         count(self.topics.values().flat_map(|topic| {
             let layout = self.layouts.get(&topic.number).unwrap_or(&unstored);
             (0..layout.planned_count(topic.partitions))

@@ -109,7 +109,8 @@ fn a_split_beyond_a_limit_is_refused() {
 
 #[test]
 fn two_doublings_give_each_partition_a_quarter_of_the_keys() {
-    let (mut state, mut counts) = (with_topic(1), BTreeMap::<_, u32>::new());
+    let mut state = with_topic(1);
+    let mut counts = BTreeMap::<_, u32>::new();
     split(&mut state, 1, &[0]);
     let layout = split(&mut state, 2, &[0, 1]);
     for number in 0..4000 {
@@ -138,7 +139,8 @@ fn new_partitions_go_to_the_emptiest_groups_and_old_ones_stay() {
     state.create("u".to_string(), 5, TopicConfig::default()).expect("a new topic");
     assert_eq!(groups(&state.layout(2)), [101, 4, 5, 100, 101]);
     assert_eq!(state.partitions_by_group().into_values().collect::<Vec<_>>(), [2; 4]);
-    let (mut restored, mut chunk) = (CatalogState::default(), Vec::new());
+    let mut restored = CatalogState::default();
+    let mut chunk = Vec::new();
     assert!(Catalog.snapshot(&state, Cursor::START, &mut chunk).is_none());
     Catalog.restore(&mut restored, Schema::FIRST, &chunk).expect("its own snapshot");
     assert_eq!(restored, state);
@@ -146,7 +148,8 @@ fn new_partitions_go_to_the_emptiest_groups_and_old_ones_stay() {
 
 #[test]
 fn dedicated_groups_are_founded_with_their_partitions_and_retired_with_their_topic() {
-    let (mut state, name) = (CatalogState::default(), || "t".to_string());
+    let mut state = CatalogState::default();
+    let name = || "t".to_string();
     let create = |partitions| LayoutCommand::CreateDedicated {
         name: name(),
         partitions,

@@ -178,7 +178,8 @@ impl Backlog {
 
     /// Like [`Self::since`], but it takes no event on disk for an earlier one.
     pub(in crate::events) fn since_in_memory(&self, at: Timestamp) -> u64 {
-        let (mut least, mut most) = (self.first_seq(), self.next_seq);
+        let mut least = self.first_seq();
+        let mut most = self.next_seq;
         while least < most {
             let middle = least + (most - least) / 2;
             match self.events.from(middle).next() {

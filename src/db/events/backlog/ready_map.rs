@@ -114,7 +114,8 @@ impl ReadyMap {
 
     /// Adds an event, or replaces the one with this sequence number.
     pub(super) fn insert(&mut self, seq: u64, ready: Ready) {
-        let (number, place) = (seq / PLACES, place_of(seq));
+        let number = seq / PLACES;
+        let place = place_of(seq);
         if let Some(page) = self.pages.get_mut(&number) {
             self.len += u64::from(page.remove(place).is_none());
             return page.insert(place, ready);
@@ -127,7 +128,8 @@ impl ReadyMap {
 
     /// Changes an event, if it is there.
     pub(super) fn update<T>(&mut self, seq: u64, change: impl FnOnce(&mut Ready) -> T) -> Option<T> {
-        let (page, place) = (self.pages.get_mut(&(seq / PLACES))?, place_of(seq));
+        let page = self.pages.get_mut(&(seq / PLACES))?;
+        let place = place_of(seq);
         let before = page.get(place)?;
         let mut ready = before;
         let result = change(&mut ready);
@@ -183,7 +185,8 @@ impl Page {
         let offset = offset.wrapping_add(u64::from(place));
         let stored = Stored { item: stored.item.wrapping_add(place), ..stored };
         let record = Record { offset, due_ms, stored, name, key, bytes };
-        let (ended, expired) = (has(self.ended, place), has(self.expired, place));
+        let ended = has(self.ended, place);
+        let expired = has(self.expired, place);
         Some(Ready { record, settled_by, ended, at, expires, expired })
     }
 
@@ -195,7 +198,8 @@ impl Page {
 
     /// Adds an event at a free place.
     fn insert(&mut self, place: u32, ready: Ready) {
-        let (run, index) = (Run::of(&ready, place), rank(self.starts, place));
+        let run = Run::of(&ready, place);
+        let index = rank(self.starts, place);
         let earlier = index.checked_sub(1).map(|index| self.runs[index]);
         if earlier != Some(run) {
             // The event divides the run around it.
@@ -329,7 +333,8 @@ mod tests {
             changes in prop::collection::vec((0_u8..6, 0_u64..140, 1_u64..4), 0..500),
             from in 0_u64..150,
         ) {
-            let (mut map, mut model) = (ReadyMap::default(), BTreeMap::new());
+            let mut map = ReadyMap::default();
+            let mut model = BTreeMap::new();
             for (kind, seq, op) in changes {
                 let change = |ready: &mut Ready| match kind {
                     3 => ready.record.stored.op = Op::new(op),

@@ -66,7 +66,8 @@ impl EventsState {
 impl Partition {
     pub(in crate::events) fn named(&self, event: &EventName) -> NamedEvents {
         let name = NameHash::of(event);
-        let (tag, duplicates) = (name.tag(), &self.ids.duplicates);
+        let tag = name.tag();
+        let duplicates = &self.ids.duplicates;
         let is_scheduled = |named: &&Named| matches!(named.fate, Fate::Scheduled { .. });
         let holder = self.ids.get(name).into_iter();
         let mut found: Vec<&Named> = holder.chain(duplicates.scheduled(tag).take(EVENTS_MAX + 1)).collect();

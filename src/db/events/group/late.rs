@@ -62,7 +62,8 @@ impl Group {
         moment: Moment,
         agenda: &mut Agenda,
     ) -> Option<Ended> {
-        let (overdue, seq) = (self.overdue_in(member, late)?, late.seq);
+        let overdue = self.overdue_in(member, late)?;
+        let seq = late.seq;
         let is_past_grace = self.dead.contains_key(&seq) && overdue.grace_until <= moment.now;
         if late.disposition != Disposition::Ack || is_past_grace {
             self.overdue.remove(&seq);

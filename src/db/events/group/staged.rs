@@ -19,7 +19,8 @@ impl Group {
         ack: &StagedAck,
         agenda: &mut Agenda,
     ) -> bool {
-        let (GrantId { op, seq }, member) = (ack.grant, holder(transaction));
+        let GrantId { op, seq } = ack.grant;
+        let member = holder(transaction);
         let is_held = |open: &Open| {
             (open.attempt, open.granted) == (ack.attempt, op) && [ack.member, member].contains(&open.member)
         };

@@ -10,7 +10,9 @@ pub(in crate::events) fn delivery_state(group: &Group, seq: u64, ready: &Ready) 
         return DeliveryState::Skipped;
     }
     if let Some(open) = group.open(seq) {
-        let (member, attempt, until) = (open.member, open.attempt, open.until);
+        let member = open.member;
+        let attempt = open.attempt;
+        let until = open.until;
         return DeliveryState::Processing { member, attempt, until };
     }
     if let Some(backoff) = group.resting(seq) {

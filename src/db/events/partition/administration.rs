@@ -62,7 +62,8 @@ impl Partition {
         agenda: &mut Agenda,
     ) -> Result<EventsAnswer, EventsError> {
         self.check_retiring_limit()?;
-        let (start, next) = (self.place_of(to), self.next_group());
+        let start = self.place_of(to);
+        let next = self.next_group();
         let anew = self.place(next);
         let (number, group) = self.group_mut(name)?;
         let place = GroupKey { topic: anew.topic, group: number };

@@ -21,7 +21,8 @@ use chronon_core::types::{Nanos, Timestamp, u64_of};
 
 impl Partition {
     pub(in crate::events) fn read_log(&self, read: &LogRead, bytes_max: u64, runs_max: usize) -> LogPage {
-        let (start, end) = (self.log_start(), self.backlog.next_seq());
+        let start = self.log_start();
+        let end = self.backlog.next_seq();
         let from = self.first_read(read);
         let mut runs = Vec::<LogRun>::new();
         let mut bytes = 0;

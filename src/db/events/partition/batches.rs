@@ -56,7 +56,8 @@ impl Partition {
             return Err(AppendError::Refused(Refusal::TooManyStaged));
         }
         let duplicates = self.check_batch(batch, stager, moment).map_err(AppendError::Refused)?;
-        let (base, mut marks) = (self.backlog.next_seq(), batch.marked.iter().peekable());
+        let base = self.backlog.next_seq();
+        let mut marks = batch.marked.iter().peekable();
         for (index, &(key, bytes)) in (0..).zip(&batch.records) {
             let mark = marks.next_if(|mark| mark.index == index);
             if mark.is_some()
@@ -109,7 +110,9 @@ impl Partition {
             return Err(Refusal::TooManyStaged);
         }
         self.forget_old_ids(moment.now, IDS_FORGOTTEN_AT_ONCE * batch.marked.len());
-        let (mut names, mut duplicates, mut scheduled) = (BTreeSet::new(), BTreeSet::new(), 0);
+        let mut names = BTreeSet::new();
+        let mut duplicates = BTreeSet::new();
+        let mut scheduled = 0;
         for mark in &batch.marked {
             if let Some(name) = mark.message_id.as_deref().map(|id| NameHash::new("", id))
                 && (self.original_of(name, transaction, moment.now)?.is_some() || !names.insert(name))

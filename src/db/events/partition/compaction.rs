@@ -70,7 +70,8 @@ impl EventsState {
         after: Option<HeldPlace>,
     ) -> (Vec<Held>, Option<HeldPlace>) {
         let (topic, last) = after.map_or((0, None), |(topic, holder)| (topic, Some(holder)));
-        let (mut held, mut looked_at) = (Vec::new(), 0);
+        let mut held = Vec::new();
+        let mut looked_at = 0;
         let mut cursor = after;
         let mut cold_partitions = 0;
         for partition in self.referring_below(below, topic) {
@@ -88,7 +89,8 @@ impl EventsState {
             let holders = partition.holders(last, first_ready..edge.unwrap_or(u64::MAX), is_covered);
             for Reference { holder, stored, bytes, ended, is_covered } in holders {
                 if stored.op < below && !is_covered {
-                    let (topic, id) = (partition.name.clone(), partition.id);
+                    let topic = partition.name.clone();
+                    let id = partition.id;
                     held.push(Held { topic, id, holder, stored, bytes, ended });
                 }
                 looked_at += 1;

@@ -27,7 +27,8 @@ impl Partition {
         let Some(ready) = self.backlog.get(seq).filter(|ready| !ready.expired || letters_too) else {
             return;
         };
-        let (topic, key) = (self.number, ready.record.key);
+        let topic = self.number;
+        let key = ready.record.key;
         let mut ended = 0;
         for (number, group) in
             self.groups.iter_mut().filter(|(_, group)| group.is_for(seq) && !group.retiring())

@@ -200,7 +200,8 @@ impl Partition {
             return Published::Refused(Refusal::TooManyIds { max: self.config.dedup_ids_max });
         }
         let due_ms = due_ms(event.due, moment);
-        let (offset, bytes) = (self.next_offset, u32::try_from(event.bytes()).unwrap_or(u32::MAX));
+        let offset = self.next_offset;
+        let bytes = u32::try_from(event.bytes()).unwrap_or(u32::MAX);
         let record = Record { offset, due_ms, stored, name: name.tag(), key, bytes };
         let expires = expires_ms(event.expires, record.due().max(moment.now));
         if expires.is_some_and(|expires| at_ms(expires) <= record.due().max(moment.now)) {
@@ -253,7 +254,8 @@ impl Partition {
         if self.backlog.next_seq() > seq {
             let mut statuses = statuses.iter().copied();
             for Ending { group, dead } in &restored.endings {
-                let (number, status) = (self.group_named(group)?, statuses.next());
+                let number = self.group_named(group)?;
+                let status = statuses.next();
                 let group = self.groups.get_mut(&number);
                 if let Some(ended) = group.and_then(|group| group.restore_ending(seq, dead.clone())) {
                     if let Some(status) = status.filter(|status| *status != EventStatus::Processed) {
@@ -593,7 +595,8 @@ impl Partition {
 
     /// Moves the `Due` alarm from `before` to the earliest scheduled event.
     pub(in crate::events) fn update_due_alarm(&self, before: Option<Timestamp>, agenda: &mut Agenda) {
-        let (next, alarm) = (self.schedule.next(), Alarm::Due { topic: self.number });
+        let next = self.schedule.next();
+        let alarm = Alarm::Due { topic: self.number };
         if before == next || self.closes.is_some() {
             return;
         }
@@ -678,7 +681,8 @@ pub(in crate::events) fn due_ms_from(due: Due, now: Timestamp) -> i64 {
 pub(in crate::events) fn check_options(options: &GroupOptions) -> Result<(), EventsError> {
     let is_allowed = ACK_TIMEOUT_MS.contains(&(options.ack_timeout.as_nanos() / NANOS_PER_MS));
     if !is_allowed {
-        let (least, most) = (ACK_TIMEOUT_MS.start(), ACK_TIMEOUT_MS.end());
+        let least = ACK_TIMEOUT_MS.start();
+        let most = ACK_TIMEOUT_MS.end();
         return Err(EventsError::OutOfRange {
             what: "ack_timeout".into(),
             allowed: format!("{least} to {most} ms"),

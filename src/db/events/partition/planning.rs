@@ -47,7 +47,8 @@ impl Partition {
         }
         self.references.add(made.op);
         let number = known.unwrap_or_else(|| self.recurring.next_number());
-        let (revision, until_ms) = (moment.op, now_ms(moment));
+        let revision = moment.op;
+        let until_ms = now_ms(moment);
         let recurring = Recurring {
             name,
             rule,
@@ -161,7 +162,8 @@ impl Partition {
             return Err(EventsError::StalePlan(name.into()));
         }
         let mut published = Vec::with_capacity(events.len());
-        let (mut planned, mut dues) = (Vec::new(), Vec::new());
+        let mut planned = Vec::new();
+        let mut dues = Vec::new();
         let id_room =
             if self.schema.has(Feature::ScheduleContinuity) { IdRoom::Checked } else { IdRoom::Unchecked };
         self.free_ids_for_plan(moment.now);

@@ -54,8 +54,9 @@ impl Partition {
                     continue;
                 }
             }
-            let (seq, attempt, status) =
-                (settlement.seq, settlement.attempt, statuses.get(results.len()).copied().flatten());
+            let seq = settlement.seq;
+            let attempt = settlement.attempt;
+            let status = statuses.get(results.len()).copied().flatten();
             // The group records failures itself, because timeouts cause them too.
             let (is_recorded, outcome) = match settlement.disposition {
                 Disposition::Ack if !is_filtered => (true, Some(AttemptOutcome::Succeeded)),

@@ -174,7 +174,8 @@ impl Partition {
             return Err(Refusal::TooManyStaged);
         }
         self.check_room(1, u64::from(due > moment.now))?;
-        let (offset, bytes) = (self.take_offset(stored.op), u32::try_from(event.bytes()).unwrap_or(u32::MAX));
+        let offset = self.take_offset(stored.op);
+        let bytes = u32::try_from(event.bytes()).unwrap_or(u32::MAX);
         let record = Record { offset, due_ms, stored, name: name.tag(), key: event.key_hash(), bytes };
         self.keep_job(offset, event);
         let bare_id = (!event.partition_key.is_empty()).then(|| NameHash::new("", event.message_id).tag());

@@ -167,15 +167,18 @@ proptest! {
         accepts_late_acks in any::<bool>(),
         attempts_max in 0..3_u32,
     ) {
-        let (mut source, mut target) = (Fixture::new(TopicConfig::default()), Fixture::new(forgetful()));
+        let mut source = Fixture::new(TopicConfig::default());
+        let mut target = Fixture::new(forgetful());
         let mode = if is_ordered { Mode::Ordered } else { Mode::Shared };
         if accepts_late_acks {
             source.upgrade();
         }
         let options = GroupOptions { attempts_max, start: Start::Earliest, ..options(mode) };
         source.attach("f", 1, 4, options.clone());
-        let (mut deliveries, mut said) = (Vec::<Delivery>::new(), vec![GrantId::default()]);
-        let (mut arrived, mut told) = (BTreeSet::new(), BTreeMap::new());
+        let mut deliveries = Vec::<Delivery>::new();
+        let mut said = vec![GrantId::default()];
+        let mut arrived = BTreeSet::new();
+        let mut told = BTreeMap::new();
         for (number, step) in course.into_iter().enumerate() {
             let pick = |which: u16, of: usize| usize::from(which) % of.max(1);
             match step {

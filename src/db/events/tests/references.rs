@@ -33,7 +33,8 @@ impl Fixture {
             accepted_at: Timestamp::default(),
             event: event("", "", Due::In(0)),
         });
-        let (events, ended) = (carried.collect(), ended.collect());
+        let events = carried.collect();
+        let ended = ended.collect();
         match self.ask(EventsCommand::Carry { topic: "t".into(), id, events, ended })? {
             EventsAnswer::Carried(moved) => Ok(moved),
             other => panic!("{other:?}"),
@@ -117,7 +118,8 @@ fn log_references_are_listed_in_pages() {
     for nth in 0..1500 {
         fixture.publish(&format!("e{nth}"), "", Due::In(if nth % 2 == 0 { 0 } else { 1_000_000 }));
     }
-    let (mut offsets, mut after) = (Vec::new(), None);
+    let mut offsets = Vec::new();
+    let mut after = None;
     loop {
         let EventsView::Held { held, next } =
             fixture.state.view(&EventsQuery::Held { below: Op::new(1_000_000), after })

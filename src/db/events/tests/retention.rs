@@ -158,7 +158,8 @@ fn a_credit_that_retain_frees_goes_to_the_next_event() {
 fn a_finished_events_id_is_freed_after_its_window_even_if_retained() {
     let config = TopicConfig { dedup_window: Nanos::from_millis(500), ..TopicConfig::default() };
     let mut fixture = Fixture::keeping(100, config);
-    let (over, open) = ("over", "open");
+    let over = "over";
+    let open = "open";
     fixture.attach("g", 1, 10, GroupOptions { ack_timeout: Nanos::from_secs(60), ..options(Mode::Shared) });
     for id in [over, open] {
         fixture.publish(id, "", Due::In(0));

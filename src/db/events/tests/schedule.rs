@@ -49,8 +49,11 @@ fn rows(schedule: &Schedule) -> Vec<Record> {
 proptest! {
     #[test]
     fn events_come_out_in_the_order_of_their_times_and_never_before(acts in acts()) {
-        let (mut schedule, mut model) = (Schedule::default(), BTreeMap::new());
-        let (mut now, mut accepted, mut kept) = (1000_u64, Vec::new(), Vec::new());
+        let mut schedule = Schedule::default();
+        let mut model = BTreeMap::new();
+        let mut now = 1000_u64;
+        let mut accepted = Vec::new();
+        let mut kept = Vec::new();
         for act in acts {
             match act {
                 Act::Accept(delay) => {

@@ -110,7 +110,9 @@ enum Step {
 }
 
 fn steps() -> impl Strategy<Value = Step> {
-    let (group, member, id) = (0..2_u8, 0..=CLAIMER, any::<u8>());
+    let group = 0..2_u8;
+    let member = 0..=CLAIMER;
+    let id = any::<u8>();
     prop_oneof![
         6 => (id, 0..3_u8, 0..600_u64, 1..4_u8, prop::option::of(0..900_u64)).prop_map(
             |(id, key, delay_ms, count, useful_ms)| Step::Publish { id, key, delay_ms, count, useful_ms },
@@ -170,8 +172,10 @@ impl Fixture {
             }
             Step::Claim { group, count } => {
                 let mode = if group == 0 { Mode::Shared } else { Mode::Ordered };
-                let (options, member) = (options(mode), MemberId(u128::from(CLAIMER)));
-                let (group, insists) = (group_name(group), false);
+                let options = options(mode);
+                let member = MemberId(u128::from(CLAIMER));
+                let group = group_name(group);
+                let insists = false;
                 EventsCommand::Claim {
                     topic,
                     group,
@@ -186,8 +190,10 @@ impl Fixture {
             Step::Attach { group, member } => {
                 let mode = if group == 0 { Mode::Shared } else { Mode::Ordered };
                 let credits = u32::from(member) + 2;
-                let (options, member) = (options(mode), MemberId(u128::from(member)));
-                let (group, insists) = (group_name(group), false);
+                let options = options(mode);
+                let member = MemberId(u128::from(member));
+                let group = group_name(group);
+                let insists = false;
                 EventsCommand::Attach {
                     topic,
                     group,
@@ -200,7 +206,8 @@ impl Fixture {
                 }
             }
             Step::Settle { group, member, which, how } => {
-                let (group, member) = (group_name(group), u128::from(member));
+                let group = group_name(group);
+                let member = u128::from(member);
                 let open = self.deliveries(&group, member);
                 let chosen = open.get(usize::from(which) % open.len().max(1));
                 let disposition = match how {
@@ -214,7 +221,8 @@ impl Fixture {
                     granted: open.grant.op,
                     ..settlement(open.grant.seq, open.attempt, disposition.clone())
                 };
-                let (settlements, after) = (chosen.map(of).into_iter().collect(), Some(GrantId::default()));
+                let settlements = chosen.map(of).into_iter().collect();
+                let after = Some(GrantId::default());
                 EventsCommand::Settle {
                     topic,
                     group,
@@ -225,7 +233,8 @@ impl Fixture {
                 }
             }
             Step::Detach { group, member, begun } => {
-                let (group, member) = (group_name(group), u128::from(member));
+                let group = group_name(group);
+                let member = u128::from(member);
                 let open = self.deliveries(&group, member);
                 let begun =
                     open.iter().take(begun).next_back().map(|delivery| delivery.grant).unwrap_or_default();
@@ -247,7 +256,8 @@ impl Fixture {
                 EventsCommand::Retain { topic, age: None, bytes: None, below: Some(below) }
             }
             Step::Recur => {
-                let (schedule, rule) = ("s".to_string(), Rule::Every { ms: 100 });
+                let schedule = "s".to_string();
+                let rule = Rule::Every { ms: 100 };
                 EventsCommand::Recur {
                     topic,
                     schedule,
@@ -259,7 +269,8 @@ impl Fixture {
             Step::Occur { count, lies } => {
                 let EventsView::Recurring(rows) = self.state.view(&EventsQuery::AllUnplanned) else { return };
                 let Some(known) = rows.first() else { return };
-                let (revision, schedule) = (known.revision, "s".to_string());
+                let revision = known.revision;
+                let schedule = "s".to_string();
                 let after_ms = known.until_ms + i64::from(lies);
                 let occurrence = |nth: u8| {
                     let at = after_ms + i64::from(nth) * 100;

@@ -41,7 +41,9 @@ fn fence(parent: &mut Fixture, half: KeyHalf) {
 
 #[test]
 fn a_parent_recognizes_duplicates_of_moved_keys_and_takes_no_new_event_of_them() {
-    let (mut parent, [old, new], [staying]) = (partition(), ids(true), ids(false));
+    let mut parent = partition();
+    let [old, new] = ids(true);
+    let [staying] = ids(false);
     parent.publish(&old, "", LATER);
     fence(&mut parent, HALF);
     assert_eq!(parent.publish(&old, "", LATER), Published::Duplicate { offset: 0 });
@@ -69,7 +71,8 @@ fn a_replacement_of_a_moved_key_does_not_pass_its_staged_id() {
 #[test]
 fn an_event_with_a_key_moves_only_on_request() {
     for moves_keys in [false, true] {
-        let (mut parent, [key]) = (partition(), ids(true));
+        let mut parent = partition();
+        let [key] = ids(true);
         fence(&mut parent, KeyHalf { moves_keys, ..HALF });
         assert_eq!(parent.publish("a", &key, LATER) == Published::KeyMoved, moves_keys);
     }
@@ -77,7 +80,9 @@ fn an_event_with_a_key_moves_only_on_request() {
 
 #[test]
 fn a_parent_holds_moved_ids_until_its_last_old_event_is_forgotten() {
-    let (mut parent, [old], staying) = (partition(), ids(true), ids::<3>(false));
+    let mut parent = partition();
+    let [old] = ids(true);
+    let staying = ids::<3>(false);
     parent.publish(&old, "", LATER);
     fence(&mut parent, HALF);
     let holds_after = |parent: &mut Fixture, id| {
@@ -96,7 +101,8 @@ fn a_parent_holds_moved_ids_until_its_last_old_event_is_forgotten() {
 
 #[test]
 fn a_replacement_stays_with_the_event_that_it_replaces() {
-    let (mut parent, [old, new]) = (partition(), ids(true));
+    let mut parent = partition();
+    let [old, new] = ids(true);
     parent.publish(&old, "", LATER);
     fence(&mut parent, HALF);
     let mut replace = |id| {
@@ -114,7 +120,8 @@ fn a_replacement_stays_with_the_event_that_it_replaces() {
 
 #[test]
 fn a_forward_that_arrived_before_the_fence_does_not_move() {
-    let (mut parent, [old, new]) = (partition(), ids(true));
+    let mut parent = partition();
+    let [old, new] = ids(true);
     let forward = |id: &str, seq| EventsCommand::Forward {
         topic: "t".into(),
         source: Source { partition: 2000, group: "g".to_string() },

@@ -101,7 +101,8 @@ impl EventService for Api {
             }
         }
         let offsets = results.iter().filter(|result| result.success).map(|result| result.offset);
-        let (first_offset, last_offset) = (offsets.clone().min(), offsets.max());
+        let first_offset = offsets.clone().min();
+        let last_offset = offsets.max();
         let error = results.iter().find(|result| result.status() == pb::PublishStatus::Refused);
         Ok(Response::new(fitted(pb::PublishBatchResponse {
             success: error.is_none(),
@@ -133,13 +134,15 @@ impl EventService for Api {
             )
         })?;
         let subscribe = subscribe_call(wanted)?;
-        let (topic, group) = (subscribe.topic.clone(), subscribe.group.clone());
+        let topic = subscribe.topic.clone();
+        let group = subscribe.group.clone();
         let items = self.open(subscribe).await?;
-        let (api, subscription) = (self.for_stream(), items.call());
+        let api = self.for_stream();
+        let subscription = items.call();
         // Later requests add nothing to the stream but an error, which ends it.
         let errors = requests.filter_map(move |request| {
-            let (api, credits) =
-                (api.clone(), request.and_then(|request| changed_credits(&request, &topic, &group)));
+            let api = api.clone();
+            let credits = request.and_then(|request| changed_credits(&request, &topic, &group));
             async move {
                 match credits.transpose()? {
                     Ok(credits) => api.ask(SetCredits { subscription, credits }).await.err().map(Err),

@@ -45,7 +45,8 @@ impl EventStream for Api {
         &self,
         request: Request<Streaming<StreamedEvent>>,
     ) -> Result<Response<Self::PublishStreamStream>, Status> {
-        let ((answers, ready), (refuse, refusals)) = (mpsc::unbounded_channel(), mpsc::channel(1));
+        let (answers, ready) = mpsc::unbounded_channel();
+        let (refuse, refusals) = mpsc::channel(1);
         let room = Arc::new(Semaphore::new(IN_FLIGHT_MAX as usize));
         let publishing = Publishing { api: self.for_stream(), room, answers, refuse };
         tokio::spawn(publishing.run(request.into_inner(), refusals));

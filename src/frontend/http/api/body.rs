@@ -36,7 +36,8 @@ pub(super) async fn read(
     if declared > bytes_max {
         return Err(too_long());
     }
-    let (mut bytes, deadline) = (Vec::new(), Instant::now() + BODY_TIMEOUT);
+    let mut bytes = Vec::new();
+    let deadline = Instant::now() + BODY_TIMEOUT;
     while let Some(frame) = timeout_at(deadline.min(Instant::now() + SILENCE_TIMEOUT), body.frame())
         .await
         .map_err(|_| too_slow())?

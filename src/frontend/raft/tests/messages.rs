@@ -19,7 +19,8 @@ fn survivors<R: Message + Default, T>(request: &R, read: impl Fn(&R) -> Result<T
     let damaged = (0..3000).filter_map(|_| {
         let mut bytes = request.encode_to_vec();
         // The numbers are at both ends.
-        let (length, near) = (bytes.len() as u64, random.below(100));
+        let length = bytes.len() as u64;
+        let near = random.below(100);
         let at = [near, length - 1 - near, random.below(length)][random.below(3) as usize];
         bytes[at as usize] ^= random.between(1, 255) as u8;
         R::decode(&bytes[..]).ok()
@@ -60,7 +61,8 @@ fn a_chunk_with_extreme_numbers_is_refused() {
 
 #[test]
 fn an_answer_ends_only_the_calls_that_it_covers() {
-    let (log, mut calls) = (log(&[1; 4]), OpenCalls::default());
+    let log = log(&[1; 4]);
+    let mut calls = OpenCalls::default();
     let requests = log.chunks(1).map(append).chain([pre_vote()]);
     let mut open: Vec<_> = requests.map(|request| calls.open(&request).unwrap()).collect();
     for (answer, expected) in [
@@ -91,7 +93,8 @@ fn abandoned_calls_free_their_room_and_carry_no_answer() {
 
 #[test]
 fn a_snapshot_is_admitted_only_from_a_node_that_was_recently_asked() {
-    let (mut roster, now) = (Roster::new(ROUTE.cluster, ROUTE.to, &[GROUP]), Instant::now());
+    let mut roster = Roster::new(ROUTE.cluster, ROUTE.to, &[GROUP]);
+    let now = Instant::now();
     roster.expect_snapshot(GROUP, ROUTE.from, now);
     let admits = |(node, seconds)| {
         roster.check_snapshot(GROUP, NodeId::new(node), now + Duration::from_secs(seconds)).is_ok()

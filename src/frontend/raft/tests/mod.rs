@@ -16,7 +16,8 @@ const TERM: View = View::new(5);
 const ROUTE: Route = Route { cluster: ClusterId::new(7), from: NodeId::new(1), to: NodeId::new(2) };
 
 fn init() -> GroupInit {
-    let (cluster, voters) = (ROUTE.cluster, vec![ROUTE.from, ROUTE.to]);
+    let cluster = ROUTE.cluster;
+    let voters = vec![ROUTE.from, ROUTE.to];
     GroupInit { cluster, group: GROUP, kind: "bank".to_owned(), voters, sessions_max: 1, archive: None }
 }
 
@@ -38,8 +39,10 @@ fn log(sizes: &[usize]) -> Vec<Entry> {
 }
 
 fn append(entries: &[Entry]) -> RaftMessage {
-    let (prev_op, prev_hash) = (entries[0].op().previous().unwrap(), entries[0].header().parent());
-    let (prev_term, commit) = (View::new(4), Op::new(1));
+    let prev_op = entries[0].op().previous().unwrap();
+    let prev_hash = entries[0].header().parent();
+    let prev_term = View::new(4);
+    let commit = Op::new(1);
     RaftMessage::AppendEntries {
         term: TERM,
         prev_op,
@@ -70,7 +73,8 @@ fn pre_vote() -> RaftMessage {
 /// Returns one of the three chunks of a snapshot, in the file format.
 fn chunk(index: u32) -> SnapshotChunk {
     let payload = [6; BLOCK_BYTES - 128];
-    let (bytes, hash) = (3 * payload.len() as u64, Hash::of(&payload.repeat(3)));
+    let bytes = 3 * payload.len() as u64;
+    let hash = Hash::of(&payload.repeat(3));
     let name = SnapshotName { op: Op::new(40), bytes, chunk_bytes: BLOCK_BYTES as u32, hash };
     let numbers = [GROUP.get(), index, payload.len() as u32].map(u32::to_le_bytes).concat();
     let head = [&b"CHRNSNAP"[..], hash.as_bytes(), &name.op.get().to_le_bytes(), &numbers, &[0; 36]].concat();

@@ -24,7 +24,8 @@ struct End {
 impl End {
     fn start(listener: TcpListener, (node, peer): (NodeId, NodeId), carries_all: bool) -> Self {
         let config = TransportConfig { carries_all, ..TransportConfig::new(ROUTE.cluster, node, [GROUP]) };
-        let (metrics, (sender, received)) = (config.metrics.raft_service.clone(), mpsc::channel());
+        let metrics = config.metrics.raft_service.clone();
+        let (sender, received) = mpsc::channel();
         let deliver = move |from, message| sender.send((from, message)).is_ok();
         Self { transport: RaftTransport::spawn(listener, config, deliver).unwrap(), peer, received, metrics }
     }
@@ -66,7 +67,8 @@ fn wait_until(mut condition: impl FnMut() -> bool) {
 
 #[test]
 fn requests_and_their_answers_arrive_unchanged() {
-    let ([one, two], log) = (pair(false), log(&[3, 0, 70_000]));
+    let [one, two] = pair(false);
+    let log = log(&[3, 0, 70_000]);
     let vote =
         RaftMessage::RequestVote { term: TERM, last_op: Op::new(9), last_term: View::new(2), transfer: true };
     for (request, answer) in [
@@ -86,7 +88,8 @@ fn requests_and_their_answers_arrive_unchanged() {
 
 #[test]
 fn short_appends_do_not_overtake_long_ones() {
-    let ([one, two], log) = (pair(true), log(&[1 << 20, 1, 1, 200_000, 1, 50_000, 1]));
+    let [one, two] = pair(true);
+    let log = log(&[1 << 20, 1, 1, 200_000, 1, 50_000, 1]);
     let appends: Vec<PeerMessage> = log.chunks(1).map(append).map(of_group).collect();
     assert!(appends.iter().all(|append| one.carries(append)));
     appends.iter().for_each(|append| two.expect(append));
@@ -121,7 +124,8 @@ fn the_chunks_of_a_requested_snapshot_share_one_stream() {
 fn messages_are_returned_until_a_stopped_peer_is_back() {
     // This copy of the listener keeps the port from going to another test.
     let port = TcpListener::bind("127.0.0.1:0").unwrap();
-    let ([one, _], request) = (pair(false), of_group(pre_vote()));
+    let [one, _] = pair(false);
+    let request = of_group(pre_vote());
     one.transport.set_peer(one.peer, Some(port.local_addr().unwrap().into()));
     for _ in 0..2 {
         let two = End::start(port.try_clone().unwrap(), (ROUTE.to, ROUTE.from), false);

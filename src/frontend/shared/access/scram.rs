@@ -54,7 +54,9 @@ pub(crate) async fn add_keys<F: Future<Output = Result<Token, Refused>>>(
     secret: &str,
     set: impl FnOnce(SetScramKeys) -> F,
 ) {
-    let (id, salt, secret) = (TokenId::of(&token.hash), salt(&token.identity), secret.to_owned());
+    let id = TokenId::of(&token.hash);
+    let salt = salt(&token.identity);
+    let secret = secret.to_owned();
     let stored = match spawn_blocking(move || derive(&secret, &salt)).await {
         Ok(keys) => set(SetScramKeys { id, keys: keys.into() }).await.map_err(|refused| refused.to_string()),
         Err(error) => Err(error.to_string()),

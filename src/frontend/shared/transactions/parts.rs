@@ -37,7 +37,8 @@ pub(crate) fn first_stale(staged: &Staged) -> Option<(usize, String)> {
 
 /// Counts a transaction of one call in the node's metrics. Of a refused one, only the causes count.
 pub(crate) fn count(metrics: &GatewayMetrics, staged: &Staged, started: Instant) {
-    let (is_committed, elapsed) = (staged.is_accepted(), started.elapsed());
+    let is_committed = staged.is_accepted();
+    let elapsed = started.elapsed();
     for settled in &staged.acks {
         match settled {
             Settled::Stale { .. } => metrics.settled("stale", 1),

@@ -90,8 +90,8 @@ impl Schema {
                     ".cronos_db.ext.v1.LetterName" => REQUEST_ELEMENTS_MAX,
                     _ => LIST_ELEMENTS_MAX,
                 });
-                let (number, name) =
-                    (field.number().unsigned_abs(), format!("{}.{}", message.name(), field.name()));
+                let number = field.number().unsigned_abs();
+                let name = format!("{}.{}", message.name(), field.name());
                 let is_scanned = count_max.is_some() || matches!(content, Content::Message(_));
                 is_scanned.then_some(Field { number: number.into(), name, count_max, content })
             });
@@ -100,7 +100,8 @@ impl Schema {
         for (file, service) in files.iter().flat_map(|file| file.service.iter().map(move |it| (file, it))) {
             let name = format!("{}.{}", file.package(), service.name());
             schema.methods.extend(service.method.iter().filter_map(|method| {
-                let (request, is_streamed) = (index(method.input_type())?, method.client_streaming());
+                let request = index(method.input_type())?;
+                let is_streamed = method.client_streaming();
                 Some((format!("/{name}/{}", method.name()), Method { request, is_streamed }))
             }));
             schema.services.insert(name);

@@ -37,7 +37,9 @@ pub(super) struct Messages {
 
 impl Messages {
     pub(super) fn new(schema: Arc<Schema>, path: &str, is_gzip: bool, charge: Arc<Charge>) -> Self {
-        let (method, received, partial) = (schema.method(path), Bytes::new(), BytesMut::new());
+        let method = schema.method(path);
+        let received = Bytes::new();
+        let partial = BytesMut::new();
         Self { schema, method, is_gzip, charge, received, partial, has_message: false }
     }
 
@@ -195,9 +197,11 @@ mod tests {
     async fn pass(bytes: &[u8], size: usize) -> (Vec<u8>, Option<Code>) {
         let frame = |chunk| Ok::<_, Status>(Frame::data(Bytes::copy_from_slice(chunk)));
         let body = StreamBody::new(stream::iter(bytes.chunks(size).map(frame).collect::<Vec<_>>()));
-        let (schema, charge) = (Schema::new(&[DESCRIPTORS]).unwrap(), Budget::new(usize::MAX).open());
+        let schema = Schema::new(&[DESCRIPTORS]).unwrap();
+        let charge = Budget::new(usize::MAX).open();
         let messages = Messages::new(Arc::new(schema), "/cronos_db.EventService/Ack", true, Arc::new(charge));
-        let (mut body, mut passed) = (messages.check(body), Vec::new());
+        let mut body = messages.check(body);
+        let mut passed = Vec::new();
         while let Some(frame) = body.frame().await {
             match frame {
                 Ok(frame) => passed.extend(frame.into_data().unwrap()),

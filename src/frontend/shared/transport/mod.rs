@@ -98,14 +98,16 @@ impl Transport {
         (activity, peer): (Activity, Peer),
         io: impl AsyncRead + AsyncWrite + Unpin + 'static,
     ) {
-        let (transport, of_calls) = (Arc::clone(&self), activity.clone());
+        let transport = Arc::clone(&self);
+        let of_calls = activity.clone();
         let hangup = Arc::new(Notify::new());
         let of_callers = Arc::clone(&hangup);
         let peer = Arc::new(peer);
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(Arc::clone(&peer));
             let caller = caller_of(request.headers(), &of_callers);
-            let (transport, call) = (Arc::clone(&transport), of_calls.begin());
+            let transport = Arc::clone(&transport);
+            let call = of_calls.begin();
             async move {
                 let caller = match caller {
                     Ok(caller) => caller,

@@ -60,7 +60,8 @@ async fn measure(cluster: &LocalCluster, events: u64) -> anyhow::Result<Duration
         count: i64::try_from(events)?,
         ..pb::ReplayRequest::default()
     };
-    let (began, mut received) = (Instant::now(), 0_u64);
+    let began = Instant::now();
+    let mut received = 0_u64;
     let mut stream = client.replay(request).await?.into_inner();
     while let Some(replayed) = stream.message().await? {
         let is_whole = replayed.event.is_some_and(|event| event.payload.len() == PAYLOAD_BYTES);

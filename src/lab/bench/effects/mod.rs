@@ -91,7 +91,9 @@ async fn make_endpoint(events: &Events, sink: &Sink, concurrency: u32) -> anyhow
     let channel = events.channel().await?;
     let topic = ext::CreateTopicRequest { topic: TOPIC.to_owned(), ..ext::CreateTopicRequest::default() };
     TopicServiceClient::new(channel.clone()).create_topic(topic).await?;
-    let (topic, name, target) = (TOPIC.to_owned(), "sink".to_owned(), sink.url.to_string());
+    let topic = TOPIC.to_owned();
+    let name = "sink".to_owned();
+    let target = sink.url.to_string();
     let endpoint = Some(ext::Endpoint { topic, name, target, concurrency, ..ext::Endpoint::default() });
     let request = ext::SetEndpointRequest { endpoint, secrets: Vec::new() };
     EffectServiceClient::new(channel).set_endpoint(request).await?;
@@ -133,7 +135,8 @@ async fn in_flight(
     send: impl AsyncFn(&str) -> anyhow::Result<()>,
 ) -> anyhow::Result<Figure> {
     let one = async |name: String| {
-        let (arrival, sent_at) = (sink.announce(&name), Instant::now());
+        let arrival = sink.announce(&name);
+        let sent_at = Instant::now();
         send(&name).await?;
         let lost = || {
             format!(
@@ -145,7 +148,8 @@ async fn in_flight(
     };
     // An unmeasured warm-up: connections open, and the nodes discover the endpoint.
     try_join_all((0..args.window).map(|lane| one(format!("first-{lane}")))).await?;
-    let (began, span) = (Instant::now(), Duration::from_secs(args.seconds));
+    let began = Instant::now();
+    let span = Duration::from_secs(args.seconds);
     let lane = async |lane: u32| {
         let mut latencies = Vec::new();
         while began.elapsed() < span {
@@ -154,7 +158,8 @@ async fn in_flight(
         anyhow::Ok(latencies)
     };
     let lanes = try_join_all((0..args.window).map(lane)).await?;
-    let (took, mut all) = (began.elapsed(), Histogram::<u64>::new(3)?);
+    let took = began.elapsed();
+    let mut all = Histogram::<u64>::new(3)?;
     for latency in lanes.iter().flatten() {
         all.record(u64::try_from(latency.as_nanos())?)?;
     }
@@ -169,7 +174,8 @@ fn shown(window: u32, measured: &Measured, machine: HostLoad) -> Report {
     table.set_header(["", "events/s", "p50 ms", "p99 ms", "max ms"]);
     for (what, figure) in rows {
         let ms = |ms: f64| format!("{ms:.2}");
-        let (per_second, p50) = (format!("{:.0}", figure.per_second), ms(figure.p50_ms));
+        let per_second = format!("{:.0}", figure.per_second);
+        let p50 = ms(figure.p50_ms);
         table.add_row([what.to_owned(), per_second, p50, ms(figure.p99_ms), ms(figure.max_ms)]);
     }
     let ratio = posted.per_second / plain.per_second;

@@ -179,7 +179,8 @@ fn processor(span: Duration) -> anyhow::Result<Vec<Row>> {
 /// Returns the mean time that `work` takes on the payload of a large entry.
 fn time_of(work: fn(&[u8]), span: Duration) -> Duration {
     let payload = vec![7; LARGE_BYTES];
-    let (began, mut times) = (Instant::now(), 0_u32);
+    let began = Instant::now();
+    let mut times = 0_u32;
     while began.elapsed() < span {
         work(black_box(&payload));
         times += 1;
@@ -194,7 +195,8 @@ fn processor_time(bytes: usize, a_flush: u32, span: Duration) -> anyhow::Result<
     disk.poll(&mut Vec::new());
     let (mut lone, _) = LoneEngine::open(EngineConfig::default(), Box::new(disk), &mut || Ok(()))?;
     let payload = Bytes::from(vec![7; bytes]);
-    let (began, mut entries) = (Instant::now(), 0_u32);
+    let began = Instant::now();
+    let mut entries = 0_u32;
     while began.elapsed() < span {
         for _ in 0..a_flush {
             lone.append(payload.clone())?;
@@ -219,7 +221,8 @@ fn single_appends(backend: Backend, folder: &Path, span: Duration) -> anyhow::Re
         TURNS,
         || Ok(alone.measure(span / TURNS)?.per_second()),
         || {
-            let (began, mut appends) = (Instant::now(), 0_u32);
+            let began = Instant::now();
+            let mut appends = 0_u32;
             while began.elapsed() < span / TURNS {
                 lone.append(payload.clone())?;
                 lone.flush();
@@ -255,7 +258,8 @@ fn large_appends(
 /// node, it flushes and polls completions after hashing each entry.
 fn append_large(lone: &mut LoneEngine, wake: &Wake, waiting: u64, span: Duration) -> anyhow::Result<f64> {
     let payload = Bytes::from(vec![7; LARGE_BYTES]);
-    let (began, before) = (Instant::now(), lone.durable().get());
+    let began = Instant::now();
+    let before = lone.durable().get();
     let mut appended = before;
     while began.elapsed() < span {
         if appended < lone.durable().get() + waiting && !lone.lags() {

@@ -83,7 +83,8 @@ pub(super) type Place = (PathBuf, Range<u64>);
 
 /// Reads the ranges in order, each into a new buffer that is kept. Returns bytes per second.
 pub(super) fn kept_reads(places: &[Place]) -> anyhow::Result<f64> {
-    let (began, mut kept) = (Instant::now(), Vec::new());
+    let began = Instant::now();
+    let mut kept = Vec::new();
     for (path, place) in places {
         let mut room = Room::new(usize::try_from(place.end - place.start)?);
         room.fill(&open(OpenOptions::new().read(true), OFlags::empty(), path)?, place.start)?;
@@ -96,7 +97,8 @@ pub(super) fn kept_reads(places: &[Place]) -> anyhow::Result<f64> {
 /// a virtual disk faster.
 pub(super) fn sequential_reads(places: &[Place]) -> anyhow::Result<f64> {
     let mut piece = piece();
-    let (began, mut bytes) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut bytes = 0;
     for (path, place) in places {
         let file = open(OpenOptions::new().read(true), OFlags::empty(), path)?;
         for at in place.clone().step_by(PIECE_BYTES) {

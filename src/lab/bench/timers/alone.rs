@@ -40,7 +40,8 @@ pub(super) fn measure(pending: u64) -> anyhow::Result<(Alone, Allocations)> {
     let mut draw = |from: u64, count: u64| -> Vec<Timer> {
         (from..from + count).map(|offset| (drawn.due_ms(), offset)).collect()
     };
-    let (first, more) = (draw(0, pending), draw(pending, 2 * changed));
+    let first = draw(0, pending);
+    let more = draw(pending, 2 * changed);
     let later = draw(0, changed);
     let before = Resident::now()?;
     let mut timers = Timers::default();
@@ -55,7 +56,8 @@ pub(super) fn measure(pending: u64) -> anyhow::Result<(Alone, Allocations)> {
     let each = |began: Instant| began.elapsed().as_nanos() as f64 / changed as f64;
     // Alternate between the two methods. The tree's leaves fill up together, so the cost of an
     // insert depends on the current number of timers.
-    let (mut set_ns, mut set_in_batches_ns) = (0.0, 0.0);
+    let mut set_ns = 0.0;
+    let mut set_in_batches_ns = 0.0;
     for (one_by_one, in_batches) in more.chunks(2 * TURN).map(|both| both.split_at(both.len() / 2)) {
         let began = Instant::now();
         one_by_one.iter().for_each(|(due_ms, offset)| timers.set(*due_ms, *offset));

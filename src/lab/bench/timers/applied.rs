@@ -79,14 +79,16 @@ pub(super) fn measure(timers: u64) -> anyhow::Result<Applied> {
     let mut order = drawn.scattered(timers / 2);
     for _ in batches(changed) {
         let put_off = |number: u64| {
-            let (event, due) = (name(2 * number + 1), Due::At(drawn.due_ms()));
+            let event = name(2 * number + 1);
+            let due = Due::At(drawn.due_ms());
             EventsCommand::RescheduleHolder { topic: TOPIC.into(), event, due }
         };
         let commands: Vec<_> = order.by_ref().take(BATCH).map(put_off).collect();
         group.apply(&commands)?;
     }
     let reschedule = group.taken();
-    let (pending, end) = (group.pending()?, Timestamp::from_nanos((NOW_MS + 2 * YEAR_MS) * NANOS_PER_MS));
+    let pending = group.pending()?;
+    let end = Timestamp::from_nanos((NOW_MS + 2 * YEAR_MS) * NANOS_PER_MS);
     let entries = (changed / u64::from(ALARMS_MAX)).max(1);
     for turn in 0..entries {
         group.wake(Timestamp::from_nanos(end.as_nanos() + turn))?;
@@ -249,7 +251,8 @@ impl Group {
         while writer.go_on(SNAPSHOT_PIECE_BYTES_MAX, &mut body) {}
         let written_in = began.elapsed();
         drop(writer);
-        let (mut reader, mut steps) = (SnapshotReader::new(Events, self.executor.init().clone()), Vec::new());
+        let mut reader = SnapshotReader::new(Events, self.executor.init().clone());
+        let mut steps = Vec::new();
         let failed = "cannot restore the snapshot that was just written";
         for end in (0..body.as_slice().len()).step_by(EngineConfig::default().snapshot_chunk_bytes as usize) {
             let began = Instant::now();

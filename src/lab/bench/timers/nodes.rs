@@ -139,7 +139,8 @@ impl Members {
         let patience = span + DELIVERY_WAIT;
         for task in self.tasks {
             let ended = tokio::time::timeout(patience, task).await;
-            let (count, all) = (self.count.load(Ordering::Relaxed), self.all);
+            let count = self.count.load(Ordering::Relaxed);
+            let all = self.all;
             let seen = ended.with_context(|| format!("only {count} of {all} events were delivered"))???;
             lateness.add(&seen).context("cannot merge the latency histograms")?;
         }

@@ -151,7 +151,9 @@ fn vote(
     (last_term, last_index): (u64, u64),
 ) -> Result<bool> {
     let mut voter = Peer::new(3, 3, log, LATE_TERM, voted_for)?;
-    let (term, last_op, last_term) = (view(LATE_TERM), Op::new(last_index), view(last_term));
+    let term = view(LATE_TERM);
+    let last_op = Op::new(last_index);
+    let last_term = view(last_term);
     voter.hear(candidate, RaftMessage::RequestVote { term, last_op, last_term, transfer: false });
     match voter.sent_to(candidate)[..] {
         [RaftMessage::VoteReply { granted, .. }] => Ok(granted),
@@ -167,8 +169,10 @@ fn follow(append: &Append, term: u64, commit: u64) -> Result<(Peer, bool)> {
     before.truncate(append.prev_index.saturating_sub(1));
     before.resize(append.prev_index, append.prev_term);
     let prev = peer.end_of(&before);
-    let (prev_op, prev_term, prev_hash, entries) =
-        (prev.op(), prev.view(), prev.hash(), chain(prev, &append.entries));
+    let prev_op = prev.op();
+    let prev_term = prev.view();
+    let prev_hash = prev.hash();
+    let entries = chain(prev, &append.entries);
     peer.hear(
         1,
         RaftMessage::AppendEntries {
@@ -217,7 +221,8 @@ fn converge(mut leader: Peer, mut follower: Peer, log: &[u64]) -> Result<()> {
             leader.hear(2, message);
         }
     }
-    let (old, end) = (leader.end_of(log), Op::new(log.len() as u64 + 2));
+    let old = leader.end_of(log);
+    let end = Op::new(log.len() as u64 + 2);
     same(follower.replica.hash_at(old.op()), Some(old.hash()))?;
     same(leader.replica.committed_entry(old.op().next()).map(|entry| entry.header().is_noop()), Some(true))?;
     same((leader.replica.head(), follower.replica.head()), (end, end))?;

@@ -21,7 +21,8 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 
 fn main() -> Result<()> {
-    let (mut passed, mut failed) = (0, 0);
+    let mut passed = 0;
+    let mut failed = 0;
     for path in std::env::args().skip(1) {
         let text = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
         let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines());

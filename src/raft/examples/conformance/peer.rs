@@ -49,8 +49,9 @@ impl Peer {
             archive: None,
         };
         init.validate()?;
-        let (genesis, membership, zero) =
-            (init.genesis_under(Protocol::Raft), Membership::founding(&init), Ordinal::default());
+        let genesis = init.genesis_under(Protocol::Raft);
+        let membership = Membership::founding(&init);
+        let zero = Ordinal::default();
         let state =
             HardState { term: view(term), vote: vote.map(NodeId::new), commit: genesis.op(), membership };
         let entries =

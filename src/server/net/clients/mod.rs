@@ -326,7 +326,8 @@ impl Client {
         // Frames received before the connection closed are still processed, and their errors
         // reported.
         let received = if self.has_frames { Ok(()) } else { self.connection.receive(scratch) };
-        let (route, before) = (Route(token.0 as u64), incoming.len());
+        let route = Route(token.0 as u64);
+        let before = incoming.len();
         while incoming.len() - before < ROUND_REQUESTS_MAX
             && let Some(frame) = self.standing.next_frame(&mut self.connection, gate)?
         {
@@ -366,7 +367,8 @@ impl Client {
 
     /// Logs why the connection is closed. Returns false, for use in `retain`.
     fn closed(&self, error: &ConnectionError, failures: &mut LogLimit) -> bool {
-        let (address, holder) = (self.connection.address(), self.connection.layer().identity());
+        let address = self.connection.address();
+        let holder = self.connection.layer().identity();
         match error {
             ConnectionError::Closed | ConnectionError::Io(_) => {
                 tracing::debug!(%address, "client gone: {error}")

@@ -188,15 +188,16 @@ impl TlsMode {
 
 impl Shared {
     fn reload(&self) -> Result<(), NodeTlsError> {
-        let (contents, before) = (Contents::read(&self.files)?, Arc::clone(&lock(&self.current)));
+        let contents = Contents::read(&self.files)?;
+        let before = Arc::clone(&lock(&self.current));
         if contents == before.contents {
             return Ok(());
         }
         let has_removed = before.contents.authorities.iter().any(|old| !contents.authorities.contains(old));
         let loaded =
             Loaded::of(contents, &self.files, self.node, before.trust_epoch + u64::from(has_removed))?;
-        let (expires, authorities) =
-            (loaded.expires.map(format_time_seconds), loaded.contents.authorities.len());
+        let expires = loaded.expires.map(format_time_seconds);
+        let authorities = loaded.contents.authorities.len();
         *lock(&self.current) = Arc::new(loaded);
         tracing::info!(expires, authorities, "reloaded the node's TLS files");
         Ok(())
@@ -271,7 +272,8 @@ impl Loaded {
 
 fn check_holder(certificate: &CertificateDer<'_>, node: NodeId) -> Result<(), String> {
     ParsedCertificate::try_from(certificate).map_err(|error| tls::explain(&error))?;
-    let (found, own) = (tls::identity(certificate), Identity::Node(node));
+    let found = tls::identity(certificate);
+    let own = Identity::Node(node);
     if found.as_ref() == Some(&own) {
         return Ok(());
     }

@@ -115,7 +115,8 @@ impl Layer {
     /// Processes bytes from the socket, and appends the plain text to `incoming`.
     pub(crate) fn take(&mut self, received: &[u8], incoming: &mut BytesMut) -> Result<(), TlsFailure> {
         if let (Self::Undecided { tls, port }, Some(first)) = (&mut *self, received.first()) {
-            let (tls, port) = (tls.take(), *port);
+            let tls = tls.take();
+            let port = *port;
             *self = Self::Refused;
             *self = Self::decide(tls, port, *first)?;
         }

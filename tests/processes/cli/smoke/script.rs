@@ -168,7 +168,8 @@ impl<'a> Runner<'a> {
         let mut command = self.program.command(&arguments, format);
         command.current_dir(self.dir).stdin(Stdio::null());
         command.stdout(File::create(&stdout).unwrap()).stderr(File::create(&stderr).unwrap());
-        let (mut child, began) = (command.spawn().unwrap(), Instant::now());
+        let mut child = command.spawn().unwrap();
+        let began = Instant::now();
         while child.try_wait().unwrap().is_none() && began.elapsed() < deadline {
             thread::sleep(POLL_INTERVAL);
         }

@@ -88,7 +88,8 @@ fn append_after(mut parent: EntryHeader) -> AppendEntriesRequest {
         parent = *Entry::next(&parent, EntryKind::Commands, View::new(TERM), time, Bytes::new()).header();
         LogEntry { term: TERM, index, data: parent.to_layout().to_vec().into() }
     });
-    let (entries, recipient) = (entries.to_vec(), recipient(CLUSTER, 1));
+    let entries = entries.to_vec();
+    let recipient = recipient(CLUSTER, 1);
     AppendEntriesRequest { term: TERM, leader_id: 2, entries, recipient, prev_log_hash, ..Default::default() }
 }
 

@@ -17,8 +17,8 @@ use crate::common::wait::wait_until;
 use crate::support::{assert_logged, assert_replicas_converge, http_body, load};
 
 fn metric(cluster: &LocalCluster, index: usize, series: &str) -> u64 {
-    let (text, name) =
-        (http_body(cluster.http_address(index), "/metrics"), format!("chronon_raft_service_{series} "));
+    let text = http_body(cluster.http_address(index), "/metrics");
+    let name = format!("chronon_raft_service_{series} ");
     text.lines().find_map(|line| line.strip_prefix(&name)).map_or(0, |value| value.parse().unwrap())
 }
 
@@ -86,10 +86,11 @@ fn nodes_replicate_fail_over_and_install_a_snapshot_over_the_service() {
 #[test]
 fn a_node_uses_peer_links_until_it_has_the_service_and_a_trusted_certificate() {
     let folder = Folder::new("raft-service-tls");
-    let (ours, other) = (Authority::new(&folder, "ours"), Authority::new(&folder, "other"));
+    let ours = Authority::new(&folder, "ours");
+    let other = Authority::new(&folder, "other");
     let enable = |cluster: &mut LocalCluster, index: usize, signer: &Authority<'_>| {
-        let ([certificate, key], address) =
-            (signer.sign(&format!("node-{index}")), cluster.raft_address(index));
+        let [certificate, key] = signer.sign(&format!("node-{index}"));
+        let address = cluster.raft_address(index);
         cluster.add_serve_flags(index, ["--raft-listen", &address.to_string(), "--raft-ca", &ours.file()]);
         cluster.add_serve_flags(index, ["--grpc-certificate", &certificate, "--grpc-key", &key]);
     };

@@ -23,8 +23,10 @@ fn at_noon(node: &Node) -> i64 {
 
 #[test]
 fn a_month_of_schedules_and_events_arrives_in_order_before_the_advance_returns() {
-    let (mut node, receiver) = (Node::dev("dev-month"), Receiver::start());
-    let (start, url) = (at_noon(&node), &receiver.url);
+    let mut node = Node::dev("dev-month");
+    let receiver = Receiver::start();
+    let start = at_noon(&node);
+    let url = &receiver.url;
     node.text(&format!("endpoint set reports hook {url}/reports"));
     node.text("publish|reports|run|--id|daily|--cron|0 9 * * *");
     for day in [3, 17, 29, 31] {
@@ -55,7 +57,8 @@ fn a_month_of_schedules_and_events_arrives_in_order_before_the_advance_returns()
 
 #[test]
 fn retries_leases_and_lifetimes_follow_the_advanced_clock() {
-    let (node, receiver) = (Node::dev("dev-timeouts"), Receiver::start());
+    let node = Node::dev("dev-timeouts");
+    let receiver = Receiver::start();
     let topic =
         node.json(&format!("webhook {}/500 --id failing --max-attempts 20", receiver.url))["topic"].clone();
     node.text("publish jobs x --id held");
@@ -75,7 +78,8 @@ fn retries_leases_and_lifetimes_follow_the_advanced_clock() {
 
 #[test]
 fn a_schedule_keeps_to_its_start_count_and_jitter_also_in_a_restored_cluster() {
-    let (node, receiver) = (Node::dev("dev-options"), Receiver::start());
+    let node = Node::dev("dev-options");
+    let receiver = Receiver::start();
     let start = at_noon(&node) / DAY_MS * DAY_MS + 3 * DAY_MS;
     let from = jiff::Timestamp::from_millisecond(start).unwrap();
     let declare = format!(

@@ -26,7 +26,8 @@ pub(super) struct Post {
 impl Receiver {
     pub(super) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (url, (sender, posts)) = (format!("http://{}", listener.local_addr().unwrap()), mpsc::channel());
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let (sender, posts) = mpsc::channel();
         thread::spawn(move || listener.incoming().flatten().try_for_each(|stream| serve(&stream, &sender)));
         Self { url, posts }
     }

@@ -9,7 +9,8 @@ const HEADER: &str = "--header|Authorization: Bearer s3cret-value";
 
 #[test]
 fn a_webhook_needs_no_setup_and_its_attempts_are_shown() {
-    let (node, receiver) = (Node::dev("dev-webhook"), Receiver::start());
+    let node = Node::dev("dev-webhook");
+    let receiver = Receiver::start();
     // It accepts connections and never answers.
     let hanging = TcpListener::bind("127.0.0.1:0").unwrap();
     for _ in 0..10 {
@@ -47,7 +48,9 @@ fn a_webhook_needs_no_setup_and_its_attempts_are_shown() {
 
 #[test]
 fn a_publisher_cannot_choose_where_an_event_is_posted() {
-    let (node, receiver, other) = (Node::dev("dev-forged"), Receiver::start(), Receiver::start());
+    let node = Node::dev("dev-forged");
+    let receiver = Receiver::start();
+    let other = Receiver::start();
     let topic =
         node.json(&format!("webhook {}/own --in 1d", receiver.url))["topic"].as_str().unwrap().to_owned();
     node.text(&format!("endpoint set t hook {}/fixed", receiver.url));
@@ -63,7 +66,8 @@ fn a_publisher_cannot_choose_where_an_event_is_posted() {
 
 #[test]
 fn only_the_receiver_and_a_backup_see_the_values_of_headers() {
-    let (node, receiver) = (Node::dev("dev-headers"), Receiver::start());
+    let node = Node::dev("dev-headers");
+    let receiver = Receiver::start();
     let url = &receiver.url;
     node.text(&format!("endpoint|set|t|hook|{url}/t|{HEADER}"));
     node.text(&format!("endpoint set t hook {url}/moved --concurrency 2"));

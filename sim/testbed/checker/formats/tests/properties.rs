@@ -50,7 +50,8 @@ fn files(writes: &[Write]) -> (History, [String; 5]) {
     let events = (1..).zip(invocations).chain((1..).zip(writes.iter().cloned()));
     let [mut json, mut maps, mut lines, mut log] = [const { Vec::new() }; 4];
     for (process, (key, value, kind)) in std::iter::once((0, read)).chain(events) {
-        let (f, word) = (if process == 0 { "read" } else { "write" }, format!("{kind:?}").to_lowercase());
+        let f = if process == 0 { "read" } else { "write" };
+        let word = format!("{kind:?}").to_lowercase();
         let pair = format!("[{key} {}]", edn(&value));
         json.push(format!(
             r#"{{"process":{process},"type":"{word}","f":"{f}","key":{key},"value":{value}}}"#

@@ -106,7 +106,9 @@ impl<'a, M: Model> Sweep<'a, M> {
         state: &M::State,
         marks: &Marks,
     ) -> Option<(M::State, Marks)> {
-        let (mut state, mut marks, mut left) = (state.clone(), marks.clone(), set);
+        let mut state = state.clone();
+        let mut marks = marks.clone();
+        let mut left = set;
         while !left.is_empty() {
             let found = left
                 .iter()

@@ -156,7 +156,8 @@ impl<'a, M: Model> Sweep<'a, M> {
         let op = self.op(operation);
         let slot = self.free_slot();
         self.position.slots[slot] = Some(operation);
-        let (looks, blind) = (self.timeline.model.looks(op), self.timeline.model.is_blind(op));
+        let looks = self.timeline.model.looks(op);
+        let blind = self.timeline.model.is_blind(op);
         if looks || blind {
             self.position.quiet.push(slot);
         }

@@ -114,7 +114,8 @@ fn row(mut fields: Vec<Vec<u8>>) -> Result<Row, String> {
         matches!(str::from_utf8(name).ok().and_then(Column::named), Some(Column::At | Column::In))
     };
     let has_time = fields.as_chunks().0.iter().any(|[name, _]| is_time(name));
-    let (mut row, mut object) = (Row::default(), serde_json::Map::new());
+    let mut row = Row::default();
+    let mut object = serde_json::Map::new();
     for field in fields.as_chunks::<2>().0 {
         let (Ok(name), Ok(value)) = (str::from_utf8(&field[0]), str::from_utf8(&field[1])) else {
             let name = quoted(&String::from_utf8_lossy(&field[0]));

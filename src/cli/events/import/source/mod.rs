@@ -180,7 +180,9 @@ impl Source<'_> {
     async fn publish(&mut self, entries: Vec<Entry>) -> anyhow::Result<Vec<EntryId>> {
         let topic = &self.args.topic;
         let mut reading = Reading::new(topic, None, None, &[], SystemTime::now());
-        let (mut batch, mut results, mut done) = (Batch::new(topic), Vec::new(), Vec::new());
+        let mut batch = Batch::new(topic);
+        let mut results = Vec::new();
+        let mut done = Vec::new();
         let prefix = self.prefix.text(&self.args.stream);
         for entry in entries {
             let id = entry.id;

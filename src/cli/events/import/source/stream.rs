@@ -140,7 +140,8 @@ impl<'a> Stream<'a> {
             .call(redis::cmd("XAUTOCLAIM").arg(&[key, group, name, &idle_ms, from, "COUNT"]).arg(count))?;
         let mut parts = items(reply)?.into_iter();
         let mut part = || parts.next().unwrap_or(Value::Nil);
-        let (cursor, mut entries) = (text(part())?, Entry::list(part())?);
+        let cursor = text(part())?;
+        let mut entries = Entry::list(part())?;
         // Redis 7 also names the entries that were deleted.
         for id in items(part())? {
             entries.push(Entry::deleted(EntryId::read(id)?));

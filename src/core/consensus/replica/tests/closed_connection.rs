@@ -22,8 +22,10 @@ fn follower(node: u64) -> Harness {
 
 impl Harness {
     fn led(mut self) -> Self {
-        let (commit, head, released, complete_to) =
-            (CommitIndex::None, Op::GENESIS, Op::GENESIS, Op::GENESIS);
+        let commit = CommitIndex::None;
+        let head = Op::GENESIS;
+        let released = Op::GENESIS;
+        let complete_to = Op::GENESIS;
         let beat = Beat { view: View::new(1), leads: true, commit, head, released, complete_to };
         self.hear_idle_primary();
         self.step(|replica, ctx| replica.receive_beat(ctx, NodeId::new(1), beat));

@@ -71,7 +71,9 @@ fn hand_over_enters_the_named_view_and_a_stale_one_is_dropped() {
     assert_eq!(target.hear(1, word()).0, Ok(()));
     target.sync();
     let genesis = SuffixEntry { header: init(3).genesis(), present: true, nack: false };
-    let (view, log_view, commit) = (View::new(3), View::new(1), Op::GENESIS);
+    let view = View::new(3);
+    let log_view = View::new(1);
+    let commit = Op::GENESIS;
     let told = DoViewChange { view, log_view, commit, suffix: vec![genesis] };
     target.hear(1, VsrMessage::DoViewChange(told)).0.expect("the message is accepted");
     assert_eq!(kinds(&target.sync()), [(1, "start-view"), (2, "start-view")]);
@@ -94,7 +96,8 @@ fn a_transfer_aborts_if_the_target_does_not_catch_up_in_time() {
 fn an_acknowledgement_is_repeated_for_a_prepare_that_comes_again() {
     let mut backup = Harness::begun(2);
     let entry = follow(&init(3).genesis(), 1);
-    let (view, commit) = (View::new(1), CommitIndex::At(Op::new(1)));
+    let view = View::new(1);
+    let commit = CommitIndex::At(Op::new(1));
     let prepare = || VsrMessage::Prepare { view, commit, entry: entry.clone() };
     let (_, messages) = backup.hear(1, prepare());
     assert_eq!(kinds(&messages), []);
@@ -134,7 +137,8 @@ fn a_learner() -> Membership {
 
 /// Returns a replica of a group of three voters that added learner 4 at op 1.
 fn with_a_learner(node: u64) -> Harness {
-    let (entry, log) = (follow(&init(3).genesis(), 1), RecoveredLog::default());
+    let entry = follow(&init(3).genesis(), 1);
+    let log = RecoveredLog::default();
     let mut harness = Harness::restored(node, (*entry.header(), a_learner()), &log, Ordinal::new(0));
     harness.step(|replica, ctx| replica.start(ctx));
     harness.sync();
@@ -182,9 +186,11 @@ fn a_new_voter_is_silent_until_a_quorum_has_recorded_its_boot() {
     let mut learner = with_a_learner(4);
     let change = MembershipChange::Promote { node: NodeId::new(4) };
     let next = a_learner().changed(&change, Op::new(2), NodeId::new(1)).expect("a learner");
-    let (view, first) = (learner.replica.views().0, next.first_view);
+    let view = learner.replica.views().0;
+    let first = next.first_view;
     let header = *follow(&init(3).genesis(), 1).header();
-    let (kind, time) = (EntryKind::Membership, header.timestamp().next());
+    let kind = EntryKind::Membership;
+    let time = header.timestamp().next();
     let entry = Entry::next(&header, kind, view, time, Bytes::from(codec::encode(&next)));
     let commit = CommitIndex::At(Op::new(2));
     learner
@@ -215,7 +221,8 @@ fn a_sole_voter_fetches_missing_entries_from_learners() {
     let founding = Membership::founding(&init(1));
     let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
     let members = founding.changed(&change, Op::new(1), NodeId::new(1)).expect("there is room");
-    let (entry, log) = (follow(&init(3).genesis(), 1), RecoveredLog::default());
+    let entry = follow(&init(3).genesis(), 1);
+    let log = RecoveredLog::default();
     let mut voter = Harness::restored(1, (*entry.header(), members), &log, Ordinal::new(0));
     let asked: Vec<NodeId> = (0..4).map(|_| voter.replica.next_peer()).collect();
     assert_eq!(asked, [NodeId::new(4); 4]);
@@ -234,7 +241,8 @@ fn the_membership_is_recovered_from_the_journal_without_a_snapshot() {
     // The journal's last entry counts too, although it may be uncommitted.
     let mut primary = Harness::begun(1);
     let payload = Bytes::from(codec::encode(&a_learner()));
-    let (genesis, view) = (init(3).genesis(), primary.replica.views().0);
+    let genesis = init(3).genesis();
+    let view = primary.replica.views().0;
     let entry = Entry::next(&genesis, EntryKind::Membership, view, genesis.timestamp().next(), payload);
     primary.journal.append(Record::Entry(entry));
     let staged = usize_of(primary.journal.last().get());
@@ -244,7 +252,8 @@ fn the_membership_is_recovered_from_the_journal_without_a_snapshot() {
 /// Delivers the committed entry that adds the learner.
 fn enter_epoch_of_a_learner(backup: &mut Harness) {
     let genesis = init(3).genesis();
-    let (kind, time) = (EntryKind::Membership, genesis.timestamp().next());
+    let kind = EntryKind::Membership;
+    let time = genesis.timestamp().next();
     let payload = Bytes::from(codec::encode(&a_learner()));
     let entry = Entry::next(&genesis, kind, View::new(1), time, payload);
     let commit = CommitIndex::At(Op::new(1));
@@ -256,8 +265,10 @@ fn enter_epoch_of_a_learner(backup: &mut Harness) {
 #[test]
 fn heartbeats_from_a_later_epoch_apply_once_it_is_entered() {
     let mut backup = Harness::begun(3);
-    let (view, head) = (a_learner().first_view, Op::new(1));
-    let (commit, released) = (CommitIndex::At(head), Op::GENESIS);
+    let view = a_learner().first_view;
+    let head = Op::new(1);
+    let commit = CommitIndex::At(head);
+    let released = Op::GENESIS;
     let beat = Beat { view, leads: false, commit, head, released, complete_to: head };
     for node in [2, 4] {
         backup.step(|replica, ctx| replica.receive_beat(ctx, NodeId::new(node), beat));
@@ -269,10 +280,13 @@ fn heartbeats_from_a_later_epoch_apply_once_it_is_entered() {
 #[test]
 fn start_view_change_does_not_displace_a_later_primarys_heartbeat() {
     let mut backup = Harness::begun(3);
-    let (next, op) = (a_learner(), Op::new);
+    let next = a_learner();
+    let op = Op::new;
     let first = next.first_view;
-    let (commit, head) = (CommitIndex::At(op(3)), op(3));
-    let (released, complete_to) = (Op::GENESIS, Op::GENESIS);
+    let commit = CommitIndex::At(op(3));
+    let head = op(3);
+    let released = Op::GENESIS;
+    let complete_to = Op::GENESIS;
     let beat = Beat { view: first, leads: true, commit, head, released, complete_to };
     backup.step(|replica, ctx| replica.receive_beat(ctx, NodeId::new(1), beat));
     backup.hear(2, VsrMessage::StartViewChange { view: first.next() }).0.expect("the message is accepted");
@@ -336,7 +350,8 @@ fn leader_of_a_learner() -> Harness {
         panic!("{proposed:?}")
     };
     primary.sync();
-    let (view, op) = (View::new(1), entry.op());
+    let view = View::new(1);
+    let op = entry.op();
     primary
         .hear(2, VsrMessage::PrepareOk { view, from: op, to: op, hash: entry.hash() })
         .0
@@ -371,7 +386,8 @@ fn a_learner_with_a_gap_in_its_archive_gets_no_vote() {
     }
     let learner = NodeId::new(4);
     let mut asks_when_complete_to = |complete_to| {
-        let (commit, released) = (CommitIndex::None, Op::GENESIS);
+        let commit = CommitIndex::None;
+        let released = Op::GENESIS;
         let beat = Beat { view, leads: false, commit, head: op, released, complete_to };
         primary.step(|replica, ctx| replica.receive_beat(ctx, learner, beat));
         primary.changes(&MembershipChange::Promote { node: learner }).0
@@ -384,8 +400,11 @@ fn a_learner_with_a_gap_in_its_archive_gets_no_vote() {
 
 #[test]
 fn a_member_that_returns_is_not_promoted_on_the_reports_of_its_dropped_replica() {
-    let (mut primary, node) = (leader_of_a_learner(), NodeId::new(4));
-    let (view, commit, head) = (a_learner().first_view, CommitIndex::None, Op::new(9));
+    let mut primary = leader_of_a_learner();
+    let node = NodeId::new(4);
+    let view = a_learner().first_view;
+    let commit = CommitIndex::None;
+    let head = Op::new(9);
     let old = Beat { view, leads: false, commit, head, released: Op::GENESIS, complete_to: head };
     let returns = MembershipChange::AddLearner { node, address: String::new() };
     for change in [MembershipChange::Remove { node }, returns] {
@@ -411,7 +430,8 @@ fn a_primary_takes_a_snapshot_only_once_its_epoch_is_known_to_be_over() {
         panic!("no prepare")
     };
     primary.sync();
-    let (next, to) = (a_learner(), entry.op());
+    let next = a_learner();
+    let to = entry.op();
     let installs = |harness: &mut Harness| {
         harness.step(|replica, ctx| replica.install_snapshot(ctx, *entry.header(), &next)).0
     };
@@ -431,7 +451,8 @@ fn a_primary_takes_a_snapshot_only_once_its_epoch_is_known_to_be_over() {
 
 #[test]
 fn a_backup_accepts_no_entry_after_the_end_of_its_epoch() {
-    let (mut backup, genesis) = (Harness::begun(2), init(3).genesis());
+    let mut backup = Harness::begun(2);
+    let genesis = init(3).genesis();
     let payload = Bytes::from(codec::encode(&a_learner()));
     let end = Entry::next(&genesis, EntryKind::Membership, View::new(1), genesis.timestamp().next(), payload);
     assert_eq!(backup.hear(1, prepare(1, &end)).0, Ok(()));

@@ -90,7 +90,8 @@ impl Harness {
         act: impl FnOnce(&mut Replica, &mut Context<'_>) -> R,
     ) -> (R, Vec<(u64, VsrMessage)>) {
         let mut out = Vec::new();
-        let (limits, timeouts) = (Limits::default(), Timeouts::default());
+        let limits = Limits::default();
+        let timeouts = Timeouts::default();
         let now = Now { monotonic: Monotonic::from_nanos(self.now), wall: Wall::from_nanos(self.now) };
         let mut ctx = Context {
             now,
@@ -134,7 +135,8 @@ impl Harness {
 
     /// Sets the peers' clock samples to this replica's time.
     pub(super) fn agree(&mut self) {
-        let (taken, wall) = (Monotonic::from_nanos(self.now), Wall::from_nanos(self.now));
+        let taken = Monotonic::from_nanos(self.now);
+        let wall = Wall::from_nanos(self.now);
         for peer in 1..=3 {
             let sample = ClockSample { taken, wall, round_trip: Nanos::default() };
             self.clock.hear(NodeId::new(peer), sample, Timeouts::default().trust());
@@ -410,7 +412,8 @@ fn chosen_head(messages: &[Option<DoViewChange>]) -> Option<u64> {
 #[test]
 fn the_log_of_the_highest_log_view_wins_over_a_longer_one() {
     let genesis = init(3).genesis();
-    let (old_one, new_one) = (follow(&genesis, 1), follow(&genesis, 2));
+    let old_one = follow(&genesis, 1);
+    let new_one = follow(&genesis, 2);
     let old_two = follow(old_one.header(), 1);
     let longer = vote(3, 1, &[genesis, *old_one.header(), *old_two.header()], 0b110);
     let newer = vote(3, 2, &[genesis, *new_one.header()], 0b10);
@@ -466,7 +469,8 @@ fn the_progress_timer_has_bounded_jitter() {
         let backup = Harness::begun(node);
         let wait =
             backup.replica.deadline().expect("it waits for the primary").since(Monotonic::from_nanos(1_000));
-        let (least, most) = (timeouts.primary_silence, timeouts.primary_silence.as_nanos() * 3 / 2);
+        let least = timeouts.primary_silence;
+        let most = timeouts.primary_silence.as_nanos() * 3 / 2;
         assert!(wait >= least && wait <= Nanos::from_nanos(most), "{wait}");
     }
 }
@@ -585,7 +589,8 @@ fn start_view_change_is_withdrawn_when_the_primary_is_heard_again() {
         r.wait();
     }
     // Heartbeats resume, with no update for this group.
-    let (mut said, from) = (0, r.now);
+    let mut said = 0;
+    let from = r.now;
     while r.now < from + 60_000_000_000 {
         r.now = r.replica.deadline().unwrap().as_nanos() + 1;
         r.heard.insert(NodeId::new(1), Monotonic::from_nanos(r.now));

@@ -39,7 +39,10 @@ fn follower(entries: &[Entry]) -> Harness {
 }
 
 fn append(term: u64, prev: &EntryHeader, entries: &[Entry]) -> RaftMessage {
-    let (prev_op, prev_term, prev_hash, entries) = (prev.op(), prev.view(), prev.hash(), entries.to_vec());
+    let prev_op = prev.op();
+    let prev_term = prev.view();
+    let prev_hash = prev.hash();
+    let entries = entries.to_vec();
     RaftMessage::AppendEntries {
         term: View::new(term),
         prev_op,
@@ -92,7 +95,8 @@ impl Harness {
     }
 
     fn accept(&mut self, op: u64) -> Vec<(u64, VsrMessage)> {
-        let (term, op) = (self.replica.view, Op::new(op));
+        let term = self.replica.view;
+        let op = Op::new(op);
         let hash = self.replica.hash_at(op).unwrap();
         self.hear(3, RaftMessage::AppendAccepted { term, op, hash }.into()).1
     }
@@ -202,7 +206,8 @@ fn a_leader_without_a_quorum_steps_down_and_sends_clients_elsewhere() {
 
 #[test]
 fn malformed_and_foreign_messages_change_nothing() {
-    let (mut follower, first) = (follower(&[]), follow(&genesis(), 1));
+    let mut follower = follower(&[]);
+    let first = follow(&genesis(), 1);
     let junk = vec![Entry::envelope(Bytes::from_static(b"junk"))];
     let before = follower.journal.last();
     for (from, message, discard) in [

@@ -26,7 +26,8 @@ fn a_request_during_a_round_is_answered_by_the_next_round() {
 fn a_primary_that_inherits_a_membership_confirms_no_read() {
     let change = MembershipChange::Remove { node: NodeId::new(3) };
     let next = founding().changed(&change, Op::new(1), NodeId::new(1)).unwrap();
-    let (genesis, view) = (init(3).genesis(), View::new(2));
+    let genesis = init(3).genesis();
+    let view = View::new(2);
     let entry = Entry::next(
         &genesis,
         EntryKind::Membership,

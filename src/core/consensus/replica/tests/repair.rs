@@ -97,7 +97,8 @@ fn installing_a_snapshot_applies_the_announced_commit() {
     let entries = first_entries(4);
     let mut backup = with_faulty_second(&entries);
     let commit = CommitIndex::At(Op::new(4));
-    let (view, head) = (View::new(1), Op::new(4));
+    let view = View::new(1);
+    let head = Op::new(4);
     let beat = Beat { view, leads: true, commit, head, released: Op::new(3), complete_to: head };
     backup.step(|replica, ctx| replica.receive_beat(ctx, NodeId::new(1), beat));
     assert_eq!(backup.replica.commit(), CommitIndex::At(Op::new(1)), "op 2 is corrupt");
@@ -157,7 +158,8 @@ fn the_peer_that_sent_backfill_is_asked_for_the_rest_at_once() {
     let mut backup = Harness::begun(2);
     assert!(backup.step(|replica, ctx| replica.install_snapshot(ctx, *entries[2].header(), &founding())).0);
     backup.step(|replica, ctx| replica.request_backfill(ctx, Op::GENESIS));
-    let (log_view, commit) = (View::new(1), CommitIndex::At(Op::new(3)));
+    let log_view = View::new(1);
+    let commit = CommitIndex::At(Op::new(3));
     let mut hear = |entries: &[Entry]| {
         backup.hear(3, VsrMessage::Entries { log_view, commit, entries: entries.to_vec() }).1
     };
@@ -184,7 +186,8 @@ fn in_a_new_epoch_without_op_2(lead: u64) -> (Harness, Vec<Entry>) {
 
     let change = MembershipChange::AddLearner { node: NodeId::new(4), address: String::new() };
     let next = founding().changed(&change, Op::new(4), NodeId::new(lead)).expect("there is room");
-    let (head, payload) = (entries[2].header(), Bytes::from(codec::encode(&next)));
+    let head = entries[2].header();
+    let payload = Bytes::from(codec::encode(&next));
     let entry = Entry::next(head, EntryKind::Membership, View::new(1), head.timestamp().next(), payload);
     harness.hear(1, committed(&entry)).0.expect("it ends the epoch");
     assert_eq!(harness.replica.views().0, next.first_view);

@@ -10,7 +10,8 @@ use crate::types::{CommitIndex, Entry, Hash, Mark, NodeId, Op, View};
 impl Replica {
     /// Sends the primary's new entry to the backups, and starts to count acknowledgements for it.
     pub(in crate::consensus::replica) fn prepare(&mut self, ctx: &mut Context<'_>, entry: &Entry) {
-        let (view, commit) = (self.view, self.commit());
+        let view = self.view;
+        let commit = self.commit();
         for to in self.members.others() {
             self.send(ctx, to, VsrMessage::Prepare { view, commit, entry: entry.clone() });
         }
@@ -37,7 +38,8 @@ impl Replica {
         self.check_entry(&entry)?;
         let Status::Backup(backup) = &mut self.status else { return Err(Discard::OutOfPlace) };
         backup.hear(ctx, entry.op(), commit);
-        let (op, acknowledged) = (entry.op(), backup.acknowledged);
+        let op = entry.op();
+        let acknowledged = backup.acknowledged;
         self.commit_announced(ctx);
         let Status::Backup(backup) = &mut self.status else { return Ok(()) };
         if entry.op() > head.next() {
@@ -104,7 +106,9 @@ impl Replica {
 
     /// Counts the primary's own durable records as acknowledgements.
     pub(in crate::consensus::replica) fn acknowledge_own(&mut self, ctx: &mut Context<'_>) {
-        let (me, first, to) = (self.members.me(), self.commit.next(), self.log.durable_to());
+        let me = self.members.me();
+        let first = self.commit.next();
+        let to = self.log.durable_to();
         if let Status::Primary(primary) = &mut self.status {
             primary.tracker.acknowledge(me, first, to);
         }
@@ -112,7 +116,8 @@ impl Replica {
     }
 
     fn advance_commit(&mut self, ctx: &mut Context<'_>) {
-        let (majority, next) = (self.members.majority(), self.next_majority());
+        let majority = self.members.majority();
+        let next = self.next_majority();
         let Status::Primary(primary) = &mut self.status else { return };
         let commit = primary.tracker.advance(majority, next);
         if commit > self.commit {

@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn only_the_membership_entry_needs_both_majorities() {
-        let (old, new) = (Majority::of(0..3), Majority::of([0, 3]));
+        let old = Majority::of(0..3);
+        let new = Majority::of([0, 3]);
         let mut tracker = QuorumTracker::new(Op::new(4), Op::new(6));
         tracker.acknowledge(0, Op::new(5), Op::new(6));
         tracker.acknowledge(3, Op::new(5), Op::new(6));

@@ -49,7 +49,8 @@ impl Fixture {
     fn run(&mut self, command: EventsCommand) -> EventsAnswer {
         let moment = self.moment();
         let answer = self.state.execute(command, &Default::default(), 0, moment).unwrap();
-        let (mut copy, mut from) = (EventsState::default(), Some(Cursor::default()));
+        let mut copy = EventsState::default();
+        let mut from = Some(Cursor::default());
         while let Some(cursor) = from {
             let mut chunk = Vec::new();
             from = snapshot::write(&self.state, &cursor, &mut chunk);
@@ -95,8 +96,9 @@ fn a_producers_retry_gets_its_first_answer_and_a_gap_is_refused() {
     let mut fixture = fixture();
     let sent = [(0, 2), (0, 0), (0, 2), (0, 0), (0, 9), (1, 0), (0, 4)];
     let answers = sent.map(|sender| fixture.append(None, batch(2, Some(sender))));
-    let (unknown, gap, old) =
-        (Err(AppendError::UnknownProducer), Err(AppendError::OutOfOrder), Err(AppendError::OldEpoch));
+    let unknown = Err(AppendError::UnknownProducer);
+    let gap = Err(AppendError::OutOfOrder);
+    let old = Err(AppendError::OldEpoch);
     assert_eq!(answers, [unknown, Ok(Some(0)), Ok(Some(2)), Ok(Some(0)), gap, Ok(Some(4)), old]);
 }
 

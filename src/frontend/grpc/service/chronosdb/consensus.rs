@@ -30,7 +30,8 @@ impl RaftService for Api {
         let refusal = refusal_of(added.await).await?;
         let first = self.0.config.groups_of("events").first().copied();
         let term = first.and_then(|group| self.group_report(group)).map_or(0, |report| signed(report.view));
-        let (success, error) = (refusal.is_none(), refusal.unwrap_or_default());
+        let success = refusal.is_none();
+        let error = refusal.unwrap_or_default();
         Ok(Response::new(pb::RaftJoinResponse { success, error, term }))
     }
 
@@ -43,7 +44,8 @@ impl RaftService for Api {
             self.remove_node(Request::new(RemoveNodeRequest { node, ..RemoveNodeRequest::default() })).await
         };
         let refusal = refusal_of(removed.await).await?;
-        let (success, error) = (refusal.is_none(), refusal.unwrap_or_default());
+        let success = refusal.is_none();
+        let error = refusal.unwrap_or_default();
         Ok(Response::new(pb::RaftLeaveResponse { success, error }))
     }
 

@@ -67,8 +67,8 @@ impl PartitionService for Api {
         let unlisted = |error| Status::unavailable(format!("the journal cannot be listed: {error}"));
         let JournalUsage { segments, available_bytes } = journal.map_err(unlisted)?;
         let written = segments.iter().map(|segment| unix_ms(segment.written_at));
-        let (oldest_segment_ts, newest_segment_ts) =
-            (written.clone().min().unwrap_or_default(), written.max().unwrap_or_default());
+        let oldest_segment_ts = written.clone().min().unwrap_or_default();
+        let newest_segment_ts = written.max().unwrap_or_default();
         let total: u64 = segments.iter().map(|segment| segment.bytes).sum();
         Ok(Response::new(WalStatus {
             partition_id,
@@ -142,7 +142,8 @@ fn split_call(wanted: &SplitPartitionRequest, state: &SelectedState) -> Result<S
             state.next_offset
         ));
     }
-    let (topic, new) = (&parent.topic.topic, new_id.cast_unsigned());
+    let topic = &parent.topic.topic;
+    let new = new_id.cast_unsigned();
     // Naming the child makes the call safe to repeat.
     let from = (new_id != 0).then_some(new % PARTITIONS_MAX);
     let is_child =

@@ -101,7 +101,9 @@ fn scan(json: &[u8]) -> Result<(usize, Vec<Open<'_>>), String> {
 
 /// Returns the number of values outside payloads, and the brackets that are open at the end.
 fn scan_from(json: &[u8], is_payload: bool) -> Result<(usize, Vec<Open<'_>>), String> {
-    let (mut values, mut open, mut at) = (0, Vec::<Open<'_>>::new(), 0);
+    let mut values = 0;
+    let mut open = Vec::<Open<'_>>::new();
+    let mut at = 0;
     while let Some(byte) = json.get(at) {
         at += 1;
         match (byte, open.last_mut()) {

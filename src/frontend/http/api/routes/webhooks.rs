@@ -29,7 +29,8 @@ pub(super) fn routes() -> Vec<Route> {
 async fn schedule(cx: Context, _: Nothing, mut input: WebhookInput) -> Result<Stored<Receipt>, Problem> {
     input.id = input.id.or_else(|| cx.idempotency_key());
     let explain = cx.gateway().webhook_refusal(&input.url);
-    let (mut calendar, started) = (Calendar::new(cx.now()), Instant::now());
+    let mut calendar = Calendar::new(cx.now());
+    let started = Instant::now();
     let (timing, expires) = match input.recurrence().resolve(Some(input.timing()), &mut calendar)? {
         Some(Repetition { cron, zone, every_ms, options }) => {
             (WebhookTiming::Recurring { cron, zone, every_ms, options }, occurrence_expires(input.ttl)?)
@@ -66,7 +67,9 @@ async fn schedule(cx: Context, _: Nothing, mut input: WebhookInput) -> Result<St
     let rearms = input.debounce == Some(true);
     let if_known =
         if rearms || input.replace == Some(true) { IfKnown::Replace { rearms } } else { IfKnown::Duplicate };
-    let (url, id, body) = (input.url, input.id.unwrap_or_default(), Blob::from(body));
+    let url = input.url;
+    let id = input.id.unwrap_or_default();
+    let body = Blob::from(body);
     let webhook = ScheduleWebhook { url, body, headers, id, timing, expires, if_known, is_allowed: false };
     let method = input.method.unwrap_or_default().to_ascii_uppercase();
     let terms = WebhookTerms { method, secret: input.secret.unwrap_or_default() };
