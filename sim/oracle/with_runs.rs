@@ -36,8 +36,7 @@ impl<A: ChrApplication> WithRuns<A> {
 
     /// Moves all that it can to disk, and returns the number of rows that stay in memory.
     pub(crate) fn count_pinned_rows(mut self, mut head: EntryHeader) -> Result<u64, String> {
-        let mut tuning = Tuning::default();
-        tuning.hot_rows_max = Some(0);
+        let tuning = Tuning { hot_rows_max: Some(0), ..Tuning::default() };
         let mut writer = RunWriter::default();
         for _ in 0..FREEZE_STEPS {
             let Some(entry) = writer.step(&self.executor, &head, &|op| self.change(op), &tuning) else {

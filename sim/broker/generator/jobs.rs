@@ -31,14 +31,16 @@ pub(super) fn search(scene: &mut Scene<'_>) -> Option<SearchEvents> {
 pub(super) fn set_limits(scene: &mut Scene<'_>) -> Option<SetGroupLimits> {
     let group = scene.any_group();
     let is_for_workers = !group.starts_with(ENDPOINT_GROUP_PREFIX) || scene.one_in(8);
-    let mut limits = GroupLimits::default();
-    limits.concurrency = scene.maybe(3, &[1, 2, 5]);
-    limits.rate = scene.maybe(4, &RATES);
-    limits.flow_concurrency = scene.maybe(3, &[1, 2]);
-    limits.flow_rate = scene.maybe(4, &RATES);
-    limits.timeout = scene.maybe_span(3, &TIMEOUTS_MS).filter(|_| is_for_workers);
-    limits.jitter_percent = scene.maybe(3, &JITTERS_PERCENT);
-    limits.lost_leases_max = scene.maybe(3, &[0, 1, 3]).filter(|_| is_for_workers);
+    let mut limits = GroupLimits {
+        concurrency: scene.maybe(3, &[1, 2, 5]),
+        rate: scene.maybe(4, &RATES),
+        flow_concurrency: scene.maybe(3, &[1, 2]),
+        flow_rate: scene.maybe(4, &RATES),
+        timeout: scene.maybe_span(3, &TIMEOUTS_MS).filter(|_| is_for_workers),
+        jitter_percent: scene.maybe(3, &JITTERS_PERCENT),
+        lost_leases_max: scene.maybe(3, &[0, 1, 3]).filter(|_| is_for_workers),
+        ..GroupLimits::default()
+    };
     if !scene.one_in(3) {
         limits.failure_topic = scene.other_topic();
     }

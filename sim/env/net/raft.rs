@@ -118,7 +118,6 @@ impl Label {
             RaftMessage::CatchUp { to, .. } => (RaftKind::CatchUp, to.get()),
             RaftMessage::QueryEntry { op, .. } => (RaftKind::QueryEntry, op.get()),
             RaftMessage::EntryAbsent { op, .. } => (RaftKind::EntryAbsent, op.get()),
-            other => panic!("{other:?} needs a variant of RaftKind"),
         };
         let subject = Subject { kind: kind.counterpart(), group, view: message.term().get(), op, bytes };
         Self { subject, raft: Some(kind) }

@@ -251,7 +251,6 @@ impl Group {
                 _ => None,
             },
             GroupStep::Leave(_) | GroupStep::Heard(_) => None,
-            _ => unreachable!("the model knows every step"),
         };
         expect(verdict.as_ref().err() == refusal.as_ref(), || {
             format!("the refusal {refusal:?} for {request:?} in {:?}, but got {verdict:?}", self.view)

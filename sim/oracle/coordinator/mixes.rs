@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use chronon_core::codec;
-use chronon_core::kernel::{ChrApplication, Schema};
+use chronon_core::kernel::ChrApplication;
 use chronon_core::types::{Blob, GroupId, Nanos};
 use chronon_db::builtin::Builtin;
 use chronon_db::catalog::CatalogCommand;
@@ -130,9 +130,11 @@ impl Clients {
             Some(CoordinatorAnswer::Settings(settings)) if !self.one_in(5) => settings,
             _ => KafkaSettings::default(),
         };
-        let mut settings = KafkaSettings::default();
-        settings.offsets_retention = self.draw.pick(&[None, Some(1), Some(4)]).map(Nanos::from_secs);
-        settings.transaction_timeout_max = self.draw.pick(&[None, Some(10), Some(901)]).map(Nanos::from_secs);
+        let settings = KafkaSettings {
+            offsets_retention: self.draw.pick(&[None, Some(1), Some(4)]).map(Nanos::from_secs),
+            transaction_timeout_max: self.draw.pick(&[None, Some(10), Some(901)]).map(Nanos::from_secs),
+            ..KafkaSettings::default()
+        };
         CoordinatorCommand::Configure { expected, settings }
     }
 

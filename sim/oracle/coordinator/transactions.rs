@@ -268,7 +268,6 @@ impl Transaction {
             Request::Prepare(..) => if_open(Prepared),
             Request::Commit(..) => end(true),
             Request::Abort(_) => end(false),
-            _ => unreachable!("the model knows every step"),
         }
     }
 

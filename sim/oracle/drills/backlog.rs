@@ -18,8 +18,10 @@ use crate::time::SECOND;
 /// Checks that a release returns a consumer group's allowance, and that a seek gives it no new one (`GroupLimitsHold`).
 pub(super) fn rewind(seed: u64) -> Result<(), String> {
     let mut site = site_with_backlog(seed, 1)?;
-    let mut limits = GroupLimits::default();
-    limits.rate = Some(Rate { count: 1, period: Nanos::from_secs(3600) });
+    let limits = GroupLimits {
+        rate: Some(Rate { count: 1, period: Nanos::from_secs(3600) }),
+        ..GroupLimits::default()
+    };
     site.call(&SetGroupLimits { topic: TOPIC.to_owned(), group: GROUP.to_owned(), limits })?;
     let released = claim(&mut site)?;
     settle(&mut site, &released, &Disposition::Release)?;

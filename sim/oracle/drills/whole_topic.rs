@@ -17,8 +17,7 @@ use crate::time::SECOND;
 pub(super) fn keep_limits(seed: u64) -> Result<(), String> {
     let site = &mut site_with_group(seed)?;
     let concurrency = *site.cluster.draw.pick(&[1, 2, 6]);
-    let mut limits = GroupLimits::default();
-    limits.concurrency = Some(concurrency);
+    let limits = GroupLimits { concurrency: Some(concurrency), ..GroupLimits::default() };
     set_limits(site, limits)?;
     let concurrency = concurrency as usize;
     for index in 0..concurrency + 1 {
@@ -43,8 +42,10 @@ pub(super) fn keep_limits(seed: u64) -> Result<(), String> {
         settle(site, &[open.remove(0)], &Disposition::Ack)?;
     }
 
-    let mut limits = GroupLimits::default();
-    limits.rate = Some(Rate { count: 1, period: Nanos::from_secs(3600) });
+    let limits = GroupLimits {
+        rate: Some(Rate { count: 1, period: Nanos::from_secs(3600) }),
+        ..GroupLimits::default()
+    };
     set_limits(site, limits)?;
     for index in 0..OTHERS {
         site.publish(TOPIC, event(&format!("paced {index}"), 0))?;

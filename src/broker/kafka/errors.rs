@@ -105,7 +105,6 @@ impl Family {
             LogError::Append(AppendError::Refused(refusal)) => {
                 return Failure::new(self.of_refusal(refusal), error_text::of_refusal(refusal));
             }
-            LogError::Append(_) => Code::UnknownServerError,
             LogError::Coordinator(error) => self.of_coordinator(error),
             LogError::Refused(refused) => self.of_refused(refused),
         };
@@ -180,7 +179,6 @@ impl Family {
             CoordinatorError::Concurrent | CoordinatorError::Full | CoordinatorError::StaleLink => {
                 self.retry()
             }
-            _ => Code::UnknownServerError,
         }
     }
 }

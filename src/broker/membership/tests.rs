@@ -163,8 +163,7 @@ fn the_map_takes_no_learner_and_no_replacement_for_an_unknown_node() {
 #[test]
 fn an_applicant_keeps_an_unused_id_and_replaces_only_a_stopped_node() {
     let mut map = Map::default();
-    let mut entry = NodeEntry::default();
-    entry.address = ADDRESS.to_owned();
+    let entry = NodeEntry { address: ADDRESS.to_owned(), ..NodeEntry::default() };
     map.nodes.insert(OLD, entry);
     let mut applicant = Applicant { address: ADDRESS.to_owned(), zone: None, last_used: None };
     let enrolment = |node, replaces| {

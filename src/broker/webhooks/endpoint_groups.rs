@@ -67,9 +67,11 @@ pub(super) fn prepare(
         })?;
     }
     if is_new && serves_many {
-        let mut limits = GroupLimits::default();
-        limits.flow_concurrency = Some(HOST_CONCURRENCY);
-        limits.jitter_percent = Some(JITTER_PERCENT);
+        let limits = GroupLimits {
+            flow_concurrency: Some(HOST_CONCURRENCY),
+            jitter_percent: Some(JITTER_PERCENT),
+            ..GroupLimits::default()
+        };
         topics::divide_limits(cx, &cx.placement().partitions(&known), (&group, &limits), true)?;
     }
     Ok(())

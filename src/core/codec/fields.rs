@@ -40,6 +40,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Like [`Self::take`], but it borrows the encoded value.
+    #[inline]
     pub fn take_bytes(&mut self, tag: u8) -> Result<Option<&'a [u8]>, CodecError> {
         while self.rest.first().is_some_and(|next| *next < tag) {
             self.skip()?;
@@ -48,6 +49,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Checks that all further fields may be skipped.
+    #[inline]
     pub fn finish(mut self) -> Result<(), CodecError> {
         while !self.rest.is_empty() {
             self.skip()?;
@@ -56,6 +58,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Returns the size of the fields that have not been read.
+    #[inline]
     pub fn bytes_left(&self) -> usize {
         self.rest.len()
     }

@@ -31,6 +31,7 @@ impl<'a> ByteReader<'a> {
     ///
     /// # Errors
     /// [`Truncated`] if fewer are left.
+    #[inline]
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], Truncated> {
         let (head, tail) = self.rest.split_at_checked(count).ok_or(Truncated)?;
         self.rest = tail;
@@ -51,6 +52,7 @@ impl<'a> ByteReader<'a> {
     ///
     /// # Errors
     /// [`Truncated`] if none is left.
+    #[inline]
     pub fn u8(&mut self) -> Result<u8, Truncated> {
         Ok(u8::from_le_bytes(self.array()?))
     }
@@ -59,6 +61,7 @@ impl<'a> ByteReader<'a> {
     ///
     /// # Errors
     /// [`Truncated`] if fewer than four bytes are left.
+    #[inline]
     pub fn u32(&mut self) -> Result<u32, Truncated> {
         Ok(u32::from_le_bytes(self.array()?))
     }
@@ -67,6 +70,7 @@ impl<'a> ByteReader<'a> {
     ///
     /// # Errors
     /// [`Truncated`] if fewer than eight bytes are left.
+    #[inline]
     pub fn u64(&mut self) -> Result<u64, Truncated> {
         Ok(u64::from_le_bytes(self.array()?))
     }
@@ -75,6 +79,7 @@ impl<'a> ByteReader<'a> {
     ///
     /// # Errors
     /// [`Truncated`] if fewer than sixteen bytes are left.
+    #[inline]
     pub fn u128(&mut self) -> Result<u128, Truncated> {
         Ok(u128::from_le_bytes(self.array()?))
     }
@@ -90,6 +95,7 @@ pub struct ByteWriter {
 
 impl ByteWriter {
     /// Creates a writer with a capacity of `capacity` bytes.
+    #[inline]
     pub fn with_capacity(capacity: usize) -> Self {
         Self { bytes: Vec::with_capacity(capacity), start: 0 }
     }
@@ -113,27 +119,32 @@ impl ByteWriter {
     }
 
     /// Appends `bytes` as they are.
+    #[inline]
     pub fn put(&mut self, bytes: &[u8]) -> &mut Self {
         self.bytes.extend_from_slice(bytes);
         self
     }
 
     /// Appends one byte.
+    #[inline]
     pub fn u8(&mut self, value: u8) -> &mut Self {
         self.put(&value.to_le_bytes())
     }
 
     /// Appends a little-endian u32.
+    #[inline]
     pub fn u32(&mut self, value: u32) -> &mut Self {
         self.put(&value.to_le_bytes())
     }
 
     /// Appends a little-endian u64.
+    #[inline]
     pub fn u64(&mut self, value: u64) -> &mut Self {
         self.put(&value.to_le_bytes())
     }
 
     /// Appends a little-endian u128.
+    #[inline]
     pub fn u128(&mut self, value: u128) -> &mut Self {
         self.put(&value.to_le_bytes())
     }
@@ -150,6 +161,7 @@ impl ByteWriter {
     }
 
     /// Returns the bytes written so far.
+    #[inline]
     pub fn as_slice(&self) -> &[u8] {
         &self.bytes[self.start..]
     }
@@ -166,6 +178,7 @@ impl ByteWriter {
     }
 
     /// Returns the written bytes.
+    #[inline]
     pub fn finish(mut self) -> Vec<u8> {
         self.bytes.drain(..self.start);
         self.bytes

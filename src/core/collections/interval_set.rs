@@ -30,26 +30,31 @@ impl IntervalSet {
     }
 
     /// Returns true if the set is empty.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Returns the lowest number.
+    #[inline]
     pub fn first(&self) -> Option<u64> {
         self.stretches.first().map(|entry| Stretch::of_entry(entry).first())
     }
 
     /// Returns the highest number.
+    #[inline]
     pub fn last(&self) -> Option<u64> {
         self.stretches.last().map(|entry| Stretch::of_entry(entry).last())
     }
 
     /// Returns true if the set contains `number`.
+    #[inline]
     pub fn contains(&self, number: u64) -> bool {
         self.bits_of(number / WORD) >> (number % WORD) & 1 == 1
     }
 
     /// Adds a number. Returns true if it was absent.
+    #[inline]
     pub fn insert(&mut self, number: u64) -> bool {
         let len = self.len;
         self.change_word(number / WORD, |bits| bits | 1 << (number % WORD));
@@ -57,6 +62,7 @@ impl IntervalSet {
     }
 
     /// Removes a number. Returns true if it was present.
+    #[inline]
     pub fn remove(&mut self, number: u64) -> bool {
         let len = self.len;
         if len > 0 {
@@ -82,17 +88,20 @@ impl IntervalSet {
     }
 
     /// Counts the elements greater than or equal to `number`.
+    #[inline]
     pub fn count_from(&self, number: u64) -> u64 {
         self.intervals_from(number).map(|(first, last)| last - first + 1).sum()
     }
 
     /// Iterates in ascending order over the numbers greater than `after`, or over all for `None`.
+    #[inline]
     pub fn behind(&self, after: Option<u64>) -> impl Iterator<Item = u64> + use<'_> {
         let from = after.map_or(Some(0), |after| after.checked_add(1));
         from.into_iter().flat_map(|from| self.intervals_from(from)).flat_map(|(first, last)| first..=last)
     }
 
     /// Returns the lowest number from `number` on.
+    #[inline]
     pub fn ceiling(&self, number: u64) -> Option<u64> {
         let word = number / WORD;
         match self.bits_of(word) >> (number % WORD) {
@@ -117,6 +126,7 @@ impl IntervalSet {
     }
 
     /// Iterates over the stretches that follow the one whose last number is `after`.
+    #[inline]
     pub fn stretches(&self, after: Option<u64>) -> impl Iterator<Item = Stretch> + use<'_> {
         let from = after.map_or(0, |last| last / WORD + 1);
         self.stretches.range(Bound::Included(&from)).map(Stretch::of_entry)
@@ -231,6 +241,7 @@ impl Stretch {
         self.first_word * WORD + u64::from(self.bits.trailing_zeros())
     }
 
+    #[inline]
     pub fn last(self) -> u64 {
         self.last_word * WORD + u64::from(self.bits.ilog2())
     }

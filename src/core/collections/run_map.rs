@@ -29,6 +29,7 @@ impl NumberRun {
     }
 
     /// Adds a number if it is the next one of the page, and returns true then.
+    #[inline]
     pub fn extend(&mut self, number: u64) -> bool {
         let follows = number.checked_sub(self.first) == Some(self.len) && !number.is_multiple_of(PLACES);
         self.len += u64::from(follows);
@@ -39,15 +40,19 @@ impl NumberRun {
         self.first
     }
 
+    #[expect(clippy::len_without_is_empty, reason = "a run has at least one number")]
+    #[inline]
     pub fn len(self) -> usize {
         usize::try_from(self.len).expect("a run lies within one page")
     }
 
+    #[inline]
     pub fn numbers(self) -> Range<u64> {
         self.first..self.first + self.len
     }
 
     /// Returns the bits of the numbers within their page.
+    #[inline]
     pub fn mask(self) -> u64 {
         u64::MAX >> (PLACES - self.len) << (self.first % PLACES)
     }
@@ -60,6 +65,10 @@ impl NumberRun {
 impl<V: Copy + Eq> RunMap<V> {
     pub fn len(&self) -> usize {
         self.len
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
     }
 
     pub fn get(&self, number: &u64) -> Option<&V> {

@@ -86,6 +86,7 @@ impl Cursor {
     pub const START: Self = Self(Bytes::new());
 
     /// Returns a cursor that resumes after `last`.
+    #[inline]
     pub fn after(last: &impl wire::Encode) -> Self {
         Self(Bytes::from(codec::encode(last)))
     }

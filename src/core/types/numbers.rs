@@ -64,11 +64,13 @@ macro_rules! counter {
             ///
             /// # Panics
             /// Panics on `u64` overflow, which no running system reaches.
+            #[inline]
             pub const fn next(self) -> Self {
                 Self(self.0 + 1)
             }
 
             /// Returns the previous number, or `None` at zero.
+            #[inline]
             pub const fn previous(self) -> Option<Self> {
                 match self.0.checked_sub(1) {
                     Some(number) => Some(Self(number)),
@@ -77,11 +79,13 @@ macro_rules! counter {
             }
 
             /// Returns this number plus `count`.
+            #[inline]
             pub const fn plus(self, count: u64) -> Self {
                 Self(self.0 + count)
             }
 
             /// Returns this number minus `other`, saturating at zero.
+            #[inline]
             pub const fn above(self, other: Self) -> u64 {
                 self.0.saturating_sub(other.0)
             }
@@ -169,6 +173,7 @@ impl Epoch {
     ///
     /// # Panics
     /// Panics on `u32` overflow, which no running system reaches.
+    #[inline]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }
@@ -176,11 +181,13 @@ impl Epoch {
 
 impl View {
     /// Returns the view with this number within `epoch`.
+    #[inline]
     pub fn of(epoch: Epoch, number: u64) -> Self {
         Self((u64::from(epoch.0) << VIEW_BITS) + number)
     }
 
     /// Returns the view's epoch.
+    #[inline]
     pub fn epoch(self) -> Epoch {
         Epoch(u32::try_from(self.0 >> VIEW_BITS).unwrap_or(u32::MAX))
     }
@@ -202,6 +209,7 @@ impl Op {
 ///
 /// # Panics
 /// Never panics on machines with addresses of at most 64 bits.
+#[inline]
 pub fn u64_of(count: usize) -> u64 {
     match u64::try_from(count) {
         Ok(count) => count,
@@ -213,6 +221,7 @@ pub fn u64_of(count: usize) -> u64 {
 ///
 /// # Panics
 /// Panics if it does not fit. Callers must bound the number first.
+#[inline]
 pub fn usize_of(count: u64) -> usize {
     match usize::try_from(count) {
         Ok(count) => count,

@@ -70,11 +70,13 @@ impl Monotonic {
     }
 
     /// Returns the time `span` later.
+    #[inline]
     pub const fn after(self, span: Nanos) -> Self {
         Self(self.0.saturating_add(span.0))
     }
 
     /// Returns the time elapsed since `earlier`, saturating at zero.
+    #[inline]
     pub const fn since(self, earlier: Self) -> Nanos {
         Nanos(self.0.saturating_sub(earlier.0))
     }
@@ -82,16 +84,19 @@ impl Monotonic {
 
 impl Timestamp {
     /// Returns the timestamp one nanosecond later.
+    #[inline]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }
 
     /// Returns the timestamp `span` later.
+    #[inline]
     pub const fn after(self, span: Nanos) -> Self {
         Self(self.0.saturating_add(span.0))
     }
 
     /// Returns the time elapsed since `earlier`, saturating at zero.
+    #[inline]
     pub const fn since(self, earlier: Self) -> Nanos {
         Nanos(self.0.saturating_sub(earlier.0))
     }
@@ -99,16 +104,19 @@ impl Timestamp {
 
 impl Nanos {
     /// Creates a duration of `ms` milliseconds.
+    #[inline]
     pub const fn from_millis(ms: u64) -> Self {
         Self(ms * 1_000_000)
     }
 
     /// Creates a duration of `s` seconds.
+    #[inline]
     pub const fn from_secs(s: u64) -> Self {
         Self(s * 1_000_000_000)
     }
 
     /// Multiplies the duration by `factor`, saturating on overflow.
+    #[inline]
     pub const fn times(self, factor: u64) -> Self {
         Self(self.0.saturating_mul(factor))
     }

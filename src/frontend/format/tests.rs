@@ -121,8 +121,7 @@ fn assorted() -> Vec<BackupRecord> {
 fn jobs() -> Vec<BackupRecord> {
     let mut urgent = event();
     urgent.edit_job(|job| job.priority = Some(1));
-    let mut limits = GroupLimits::default();
-    limits.concurrency = Some(2);
+    let limits = GroupLimits { concurrency: Some(2), ..GroupLimits::default() };
     let ack = SavedAck { group: "g".to_owned(), partition_id: 1000, offset: 7 };
     vec![
         assorted().remove(0),

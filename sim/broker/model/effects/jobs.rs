@@ -198,9 +198,8 @@ impl Effects<'_> {
         share: Share,
         is_copy: bool,
     ) -> bool {
-        let mut of_tenant = GroupLimits::default();
-        of_tenant.flow_concurrency = Some(8);
-        of_tenant.jitter_percent = Some(20);
+        let of_tenant =
+            GroupLimits { flow_concurrency: Some(8), jitter_percent: Some(20), ..GroupLimits::default() };
         let is_caused = if is_copy && place.topic == MIX_TENANT_TOPIC && *limits == of_tenant {
             group == "endpoint:origin"
         } else if is_copy {

@@ -39,7 +39,6 @@ impl Target<'_> {
             HoldChange::Set(_) if revision < log.hold_revision => log.held_from,
             HoldChange::Set(from) => from,
             HoldChange::Lower(from) => log.held_from.into_iter().chain([from]).min(),
-            _ => unreachable!("the model knows every move"),
         };
         log.hold_revision = log.hold_revision.max(revision);
         self.effects.extend([Effect::Held { from: log.held_from }, Effect::Retained]);

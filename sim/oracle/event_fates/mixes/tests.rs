@@ -108,8 +108,7 @@ fn attach(mode: Mode, credits: u32) -> Order {
 }
 
 fn with_second_in_a_flow(order: Order) -> Order {
-    let mut in_flow = JobOptions::default();
-    in_flow.flow = "x".to_owned();
+    let in_flow = JobOptions { flow: "x".to_owned(), ..JobOptions::default() };
     Order { jobs: vec![JobOptions::default(), in_flow], ..order }
 }
 

@@ -27,12 +27,14 @@ pub(super) struct Subject {
 impl Tiering {
     pub(super) fn new(seed: u64, init: &GroupInit) -> Self {
         let mut draw = Randomness::new(seed, 0).draw(Purpose::Config, 0, &[]);
-        let mut tuning = Tuning::default();
-        tuning.hot_rows_max = Some(*draw.pick(&[0, 2, 6, 20]));
-        tuning.block_bytes = *draw.pick(&[64, 256, 4096]);
-        tuning.piece_bytes = *draw.pick(&[400, 4096, 1 << 16]);
-        tuning.merge_runs = *draw.pick(&[2, 3, 8]);
-        tuning.listed_rows = *draw.pick(&[5, 100]);
+        let tuning = Tuning {
+            hot_rows_max: Some(*draw.pick(&[0, 2, 6, 20])),
+            block_bytes: *draw.pick(&[64, 256, 4096]),
+            piece_bytes: *draw.pick(&[400, 4096, 1 << 16]),
+            merge_runs: *draw.pick(&[2, 3, 8]),
+            listed_rows: *draw.pick(&[5, 100]),
+            ..Tuning::default()
+        };
         Self { twin: WithRuns::new(Builtin, init), writer: RunWriter::default(), tuning, draw }
     }
 

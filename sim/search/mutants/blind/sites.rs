@@ -56,7 +56,7 @@ impl Operator {
     }
 }
 
-/// Returns the sites of all modules that the roots of the two crates declare.
+/// Returns the sites of all modules that the roots of the mutated crates declare.
 pub(crate) fn all_sites(root: &Path) -> Result<Vec<Site>, String> {
     let mut sites = Vec::new();
     let mut files: Vec<(String, String)> =

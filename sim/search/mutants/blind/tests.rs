@@ -21,7 +21,7 @@ const CORE: &str = "src/core/lib.rs";
 /// Returns a tree with these files and an empty broker, and its sites.
 fn tree(files: &[(&str, &str)]) -> (TempDir, Vec<Site>) {
     let root = tempfile::tempdir().expect("a folder");
-    for (file, text) in [("src/broker/lib.rs", "")].iter().chain(files) {
+    for (file, text) in [("src/db/lib.rs", ""), ("src/broker/lib.rs", "")].iter().chain(files) {
         let path = root.path().join(file);
         fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
         fs::write(path, text).expect("a file");

@@ -237,8 +237,10 @@ impl<'a> Reading<'a> {
         if row.priority.is_empty() && row.flow.is_empty() {
             return Ok(self.job.clone());
         }
-        let mut given = JobOptions::default();
-        given.priority = (!row.priority.is_empty()).then(|| priority(&row.priority));
+        let mut given = JobOptions {
+            priority: (!row.priority.is_empty()).then(|| priority(&row.priority)),
+            ..JobOptions::default()
+        };
         given.flow.clone_from(&row.flow);
         given.check().map_err(|bad| {
             let value = if bad.name == "priority" { &row.priority } else { &row.flow };

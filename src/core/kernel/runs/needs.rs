@@ -35,17 +35,20 @@ pub(super) enum Need {
 
 impl Needs {
     /// Asks for the rows with a tag: at least the `count` with the lowest ids. An absent tag rarely costs a read.
+    #[inline]
     pub fn tagged(&mut self, table: u64, tag: u64, count: u64) {
         self.list.push((table, Need::Tagged { stored_tag: stored_tag(tag), count }));
     }
 
     /// Asks for the row with this key.
+    #[inline]
     pub fn row(&mut self, table: u64, lane: u8, key: RowKey) {
         self.list.push((table, Need::Row { lane, key }));
     }
 
     /// Asks for the first `count` rows on disk that follow `after`, as far as their positions are at most
     /// `position_max`.
+    #[inline]
     pub fn range(&mut self, table: u64, lane: u8, after: Option<RowKey>, position_max: u64, count: u64) {
         let from = after.map_or(Some(RowKey::FIRST), RowKey::next);
         if let Some(from) = from.filter(|_| count > 0) {

@@ -86,6 +86,7 @@ impl RowBatch {
     }
 
     /// Returns true once the listing must stop. A later call continues it.
+    #[inline]
     pub fn is_full(&self) -> bool {
         self.visited >= self.room || self.values.len() >= self.room.saturating_mul(MEAN_VALUE_BYTES_MAX)
     }
@@ -114,6 +115,7 @@ impl RowBatch {
     ///
     /// # Panics
     /// If the keys do not ascend.
+    #[inline]
     pub fn skip(&mut self, key: RowKey) {
         assert!(self.last < Some(key), "a lane lists its rows in ascending order");
         self.last = Some(key);

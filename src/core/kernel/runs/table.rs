@@ -17,11 +17,13 @@ pub struct ColdTable {
 
 impl ColdTable {
     /// Returns true if the table has no run.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }
 
     /// Returns the first row of a lane that is on disk. That takes no read.
+    #[inline]
     pub fn first(&self, lane: u8) -> Option<Row<'_>> {
         let head = self.runs.iter().filter_map(|run| run.head(lane)).min_by_key(|head| head.key)?;
         Some(Row { lane, key: head.key, value: head.value.as_slice() })

@@ -130,15 +130,17 @@ fn read_limits(limits: Option<ext::GroupLimits>) -> Result<GroupLimits, Refused>
         tasks,
     } = limits.ok_or_else(|| Refused::invalid_field(Field::Named("limits"), missing.to_owned()))?;
     let read_rate = |ext::Rate { count, period_ms }| Rate { count, period: span(period_ms) };
-    let mut limits = GroupLimits::default();
-    limits.concurrency = concurrency;
-    limits.rate = rate.map(read_rate);
-    limits.flow_concurrency = flow_concurrency;
-    limits.flow_rate = flow_rate.map(read_rate);
-    limits.timeout = timeout_ms.map(span);
-    limits.jitter_percent = backoff_jitter.map(narrow);
-    limits.lost_leases_max = max_lost_leases;
-    limits.failure_topic = failure_topic;
+    let mut limits = GroupLimits {
+        concurrency,
+        rate: rate.map(read_rate),
+        flow_concurrency,
+        flow_rate: flow_rate.map(read_rate),
+        timeout: timeout_ms.map(span),
+        jitter_percent: backoff_jitter.map(narrow),
+        lost_leases_max: max_lost_leases,
+        failure_topic,
+        ..GroupLimits::default()
+    };
     let read_named = |ext::NamedLimit { name, concurrency, rate }| NamedLimit {
         name,
         concurrency,

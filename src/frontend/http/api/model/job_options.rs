@@ -207,18 +207,18 @@ impl Overlap {
 
 impl LimitsInput {
     pub(crate) fn decode(self) -> Result<GroupLimits, Problem> {
-        let mut limits = GroupLimits::default();
-        limits.concurrency = self.concurrency;
-        limits.rate = self.rate.map(|text| read_rate("rate", &text)).transpose()?;
-        limits.flow_concurrency = self.flow_concurrency;
-        limits.flow_rate = self.flow_rate.map(|text| read_rate("flow_rate", &text)).transpose()?;
-        limits.timeout = self.timeout.map(length);
-        limits.jitter_percent = self.backoff_jitter.map(byte);
-        limits.lost_leases_max = self.max_lost_leases;
-        limits.failure_topic = self.failure_topic.unwrap_or_default();
-        limits.flows = read_named("flows", self.flows.unwrap_or_default())?;
-        limits.tasks = read_named("tasks", self.tasks.unwrap_or_default())?;
-        Ok(limits)
+        Ok(GroupLimits {
+            concurrency: self.concurrency,
+            rate: self.rate.map(|text| read_rate("rate", &text)).transpose()?,
+            flow_concurrency: self.flow_concurrency,
+            flow_rate: self.flow_rate.map(|text| read_rate("flow_rate", &text)).transpose()?,
+            timeout: self.timeout.map(length),
+            jitter_percent: self.backoff_jitter.map(byte),
+            lost_leases_max: self.max_lost_leases,
+            failure_topic: self.failure_topic.unwrap_or_default(),
+            flows: read_named("flows", self.flows.unwrap_or_default())?,
+            tasks: read_named("tasks", self.tasks.unwrap_or_default())?,
+        })
     }
 }
 
