@@ -84,8 +84,8 @@ step_install() {
 step_same_trace() {
   local seed debug release
   for seed in "${TRACE_SEEDS[@]}"; do
-    debug=$(trace_of "$SIMULATOR" --json replay "$seed")
-    release=$(trace_of simulator --json replay "$seed")
+    debug=$(trace_of "$SIMULATOR" --json replay "$seed" --search cluster)
+    release=$(trace_of simulator --json replay "$seed" --search cluster)
     if [ "$debug" != "$release" ]; then
       echo "seed $seed: trace $debug in debug, $release in release"
       return 1
@@ -103,7 +103,7 @@ trace_of() {
 }
 
 step_swarm() {
-  simulator swarm --seeds 200 --check-determinism
+  simulator swarm --seeds 1000 --check-determinism
 }
 
 step_kafka_swarm() {

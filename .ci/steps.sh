@@ -16,7 +16,7 @@ readonly CORES
 readonly SUITE_SECONDS_MAX=1500
 # The long form of a suite also shares the cores with the other long steps.
 readonly FULL_SUITE_SECONDS_MAX=3600
-# Short seeds that have every feature between them. A unit test of the simulator checks that.
+# Short seeds of whole clusters that have every feature between them. A unit test of the simulator checks that.
 readonly SMOKE_SEEDS=(3 4 6 11 17 40 61)
 
 # Every cargo command resolves the same features, so that each crate is compiled once. For that it
@@ -171,7 +171,12 @@ step_seeds() {
 }
 
 step_smoke() {
-  printf '%s\0' "${SMOKE_SEEDS[@]}" | xargs -0 -n 1 -P "$CORES" "$SIMULATOR" swarm --seeds 1 --check-determinism --start
+  printf '%s\0' "${SMOKE_SEEDS[@]}" | xargs -0 -n 1 -P "$CORES" "$SIMULATOR" swarm --search cluster --seeds 1 \
+    --check-determinism --start
+  local search
+  for search in state-machines consensus drills; do
+    "$SIMULATOR" swarm --search "$search" --seeds 2 --check-determinism
+  done
 }
 
 # Runs ruff on all Python but the files that ruff.toml names, and mypy on Python that is not a test.

@@ -58,10 +58,11 @@ const GROUPS: [(&str, &[&str]); 5] = [
 
 /// The command, the purpose and the arguments of each example.
 const EXAMPLES: &[(&str, &str, &str)] = &[
-    ("", "Simulate 100 clusters with random faults", "swarm"),
+    ("", "Run 100 seeds with random faults", "swarm"),
     ("", "Reduce a failing seed to a small scenario file", "shrink 4711 --out small.toml"),
     ("", "Show the help of one command", "help replay"),
     ("swarm", "Run seeds 1 to 20 and print all statistics", "swarm --seeds 20 --verbose"),
+    ("swarm", "Test only consensus and storage", "swarm --search consensus"),
     ("swarm", "Run for 10 minutes, continuing earlier results", "swarm --for 10m --out results --resume"),
     ("swarm", "Run the second of eight shards", "swarm --seeds 10000 --shard 2/8 --out results-2"),
     ("swarm", "Run one scenario under seeds 1 to 50", "swarm mine.toml --seeds 50"),

@@ -17,7 +17,8 @@ use crate::search::swarm::{Known, News, merge};
 /// severe failure occurred. A seed with two results counts once; if they differ, it is a failure
 /// (13).
 ///
-/// Shards belong to one swarm if they have the same scenario, --start, --seeds, --consensus and --profile.
+/// Shards belong to one swarm if they have the same scenario, --start, --seeds, --consensus, --search and
+/// --profile.
 /// Several swarms can be merged, but each must be complete.
 #[derive(Debug, Args)]
 pub(super) struct MergeArgs {

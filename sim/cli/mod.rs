@@ -96,7 +96,7 @@ enum SharedCommand {
         /// Repeat the option for nodes that have directories of their own. It also takes one file.
         #[arg(long, value_name = "DIR")]
         #[arg(conflicts_with_all = ["what", "seed", "consensus", "fork_at", "branch", "forks"])]
-        #[arg(conflicts_with_all = ["check_determinism", "save", "jobs", "profile"])]
+        #[arg(conflicts_with_all = ["check_determinism", "save", "jobs", "search", "profile"])]
         recording: Vec<PathBuf>,
         /// Run branches 1 to K from the fork point, and count their failures by cause.
         #[arg(long, value_name = "K", requires = "fork_at", group = "ways")]

@@ -9,7 +9,7 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::types::Protocol;
 use clap::Args;
 
-use crate::config::{Ahead, Feature, Setup};
+use crate::config::{Ahead, Feature, Focus, Search, Setup};
 use crate::run::{Cause, Future, Report, Simulation};
 use crate::scenario::Scenario;
 use crate::scenario::files::current_path;
@@ -31,6 +31,9 @@ pub(super) struct SubjectArgs {
     /// Run all consensus groups under this protocol [default: as the seed draws or the file says, else vsr].
     #[arg(long, value_name = "vsr|raft")]
     consensus: Option<Protocol>,
+    /// Run the seed in this search, as `swarm --search` does [default: as the seed draws].
+    #[arg(long, value_name = "NAME", conflicts_with = "profile")]
+    search: Option<Search>,
     /// Add this feature if the seed does not draw it, as `swarm --profile` does.
     #[arg(long, value_name = "NAME")]
     profile: Option<Feature>,
@@ -106,7 +109,7 @@ pub(super) struct Subject {
     /// True if `--seed` replaced the scenario's seed.
     is_reseeded: bool,
     consensus: Option<Protocol>,
-    profile: Option<Feature>,
+    focus: Focus,
     future: Option<Future>,
     scenario: Option<Scenario>,
 }
@@ -144,10 +147,12 @@ impl SubjectArgs {
         simulation: &Simulation<A, W>,
     ) -> Result<Subject, String> {
         let what = self.what()?;
-        let Self { seed, consensus, profile, fork_at, branch, .. } = *self;
+        let Self { seed, consensus, search, profile, fork_at, branch, .. } = *self;
+        let focus = Focus { search, profile };
         let looks_like_a_file = Path::new(what).exists() || what.ends_with(".toml") || what.contains('/');
-        if looks_like_a_file && profile.is_some() {
-            return Err(format!("--profile only applies to a seed, and `{what}` is a scenario file"));
+        if looks_like_a_file && focus != Focus::default() {
+            let option = if profile.is_some() { "--profile" } else { "--search" };
+            return Err(format!("{option} only applies to a seed, and `{what}` is a scenario file"));
         }
         let mut subject = if looks_like_a_file {
             let scenario = super::load_scenario(Path::new(what), simulation.kinds())?;
@@ -166,7 +171,7 @@ impl SubjectArgs {
                 what: what.clone(),
                 is_reseeded,
                 consensus,
-                profile,
+                focus,
                 future: None,
                 scenario,
             }
@@ -175,7 +180,7 @@ impl SubjectArgs {
         } else {
             let seed = parse_seed(what).map_err(|error| format!("{error}; there is no such file either"))?;
             let name = format!("seed {seed}");
-            let config = simulation.with_consensus(consensus).with_profile(profile)?.setup_of_seed(seed);
+            let config = simulation.with_consensus(consensus).with_focus(focus)?.setup_of_seed(seed);
             Subject {
                 name,
                 config,
@@ -183,7 +188,7 @@ impl SubjectArgs {
                 what: what.clone(),
                 is_reseeded: false,
                 consensus,
-                profile,
+                focus,
                 future: None,
                 scenario: None,
             }
@@ -241,7 +246,7 @@ impl Subject {
             Some(_) => Record::of_scenario(report, &self.name, &self.what),
             None => Record::of_seed(report),
         };
-        record.under(self.consensus).with_profile(self.profile)
+        record.under(self.consensus).with_focus(self.focus)
     }
 }
 

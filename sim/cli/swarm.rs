@@ -6,9 +6,10 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::types::Protocol;
 use chronon_testbed::search::swarm::{self, Campaign, Failed, SwarmOptions, Verdicts};
 use clap::{ArgGroup, Args};
+use rustix::time::{ClockId, clock_gettime};
 
 use super::print_record;
-use crate::config::{BEYOND_BUDGET, Feature};
+use crate::config::{BEYOND_BUDGET, Feature, Focus, Search};
 use crate::run::{Cause, Report, Simulation};
 use crate::scenario::{Scenario, text_of_run};
 use crate::search::results_file::LineError;
@@ -18,6 +19,8 @@ use crate::units::plural;
 use crate::workload::Workload;
 
 /// Run many seeds, each a random cluster with random faults.
+///
+/// The seeds are divided among searches, which each test some layers. --search selects one.
 ///
 /// With FILE, each seed runs that scenario instead: the same cluster, faults and expectations, with
 /// other delays, requests and torn writes.
@@ -43,7 +46,10 @@ pub(super) struct SwarmArgs {
     /// Run all consensus groups under this protocol [default: each seed draws one for all, or one for each].
     #[arg(long, value_name = "vsr|raft")]
     consensus: Option<Protocol>,
-    /// Add this feature to the seeds that do not draw it. They draw the other features as usual.
+    /// Run every seed in this search [default: each seed draws one].
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["file", "beyond_budget", "profile"])]
+    search: Option<Search>,
+    /// Run whole clusters, and add this feature to those that do not draw it. They draw the other features as usual.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["file", "beyond_budget"])]
     profile: Option<Feature>,
     /// Spend this percentage of all steps on forks from moments that reached a rare coverage mark.
@@ -90,9 +96,9 @@ impl<A: ChrApplication, W: Workload<A>> Clusters<'_, A, W> {
                 let name = format!("{}, seed {}", scenario.name, report.seed);
                 Record::of_scenario(report, &name, &file.display().to_string()).reseeded()
             }
-            None => Record::of_seed(report),
+            None => Record::of_seed(report).of_search(self.simulation.search_of(report.seed)),
         };
-        record.under(self.simulation.consensus()).with_profile(self.simulation.profile())
+        record.under(self.simulation.consensus()).with_focus(self.simulation.focus())
     }
 }
 
@@ -131,15 +137,21 @@ where
                 format!("cannot read this executable, whose hash identifies its results: {error}")
             })?;
         header.consensus = self.args.consensus.or(earlier.and_then(|header| header.consensus));
-        header.profile = self.args.profile.or(earlier.and_then(|header| header.profile));
+        let asked = Focus { search: self.args.search, profile: self.args.profile };
+        let focus = if asked == Focus::default() { earlier.map_or(asked, Header::focus) } else { asked };
+        header.search = focus.search;
+        header.profile = focus.profile;
         header.scenario = self.runner.scenario.as_ref().map(hash_of);
-        self.simulation = self.simulation.with_consensus(header.consensus).with_profile(header.profile)?;
+        self.simulation = self.simulation.with_consensus(header.consensus).with_focus(focus)?;
         self.runner.check_determinism = header.check_determinism;
         Ok(header)
     }
 
     fn run(&self, seed: u64) -> Result<Record, String> {
-        Ok(self.record(&self.runner.run(&self.simulation, seed)))
+        let before_us = thread_cpu_us();
+        let mut record = self.record(&self.runner.run(&self.simulation, seed));
+        record.cpu_us = Some(thread_cpu_us() - before_us);
+        Ok(record)
     }
 
     fn hung(&self, seed: u64, timeout: Duration) -> Record {
@@ -179,6 +191,12 @@ where
             eprintln!("{}: skipped {skipped} in all; `replay FILE --seed S` gives the reasons", program());
         }
     }
+}
+
+/// Returns the processor time that this thread has used.
+fn thread_cpu_us() -> u64 {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    (time.tv_sec * 1_000_000 + time.tv_nsec / 1000).unsigned_abs()
 }
 
 /// Identifies the runs of a scenario, regardless of its file's name, comments and seed.

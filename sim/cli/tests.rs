@@ -172,8 +172,8 @@ fn the_replay_command_of_a_swarm_with_a_profile_repeats_its_run() {
     let folder = tempfile::tempdir().expect("a folder");
     let out = folder.path().to_str().expect("a plain path");
     let simulation = standard::simulation();
-    let is_small = |run: &crate::config::Setup| run.nodes.len() == 1 && run.broker.is_none();
-    let seed = (1..).find(|seed| is_small(&simulation.setup_of_seed(*seed))).expect("a seed").to_string();
+    let seed =
+        (1..).find(|seed| simulation.config_of_seed(*seed).nodes.len() == 1).expect("a seed").to_string();
     let swarm = |profile| {
         let words = [
             "sim",
@@ -214,20 +214,48 @@ fn the_replay_command_of_a_swarm_with_a_profile_repeats_its_run() {
 }
 
 #[test]
+fn a_swarm_keeps_its_search_in_results_and_replay_commands() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let swarm = |more: &[&str]| {
+        let out = folder.path().to_str().expect("a plain path");
+        let words = ["sim", "swarm", "--seeds", "1", "--resume", "--out", out];
+        let cli = CustomCli::try_parse_from(words.iter().chain(more)).expect("a swarm");
+        super::run_one(&standard::simulation(), &REPLAYER, cli.command, false)
+    };
+    assert_eq!(swarm(&["--search", "state-machines"]), Ok(0));
+    assert_eq!(swarm(&[]), Ok(0));
+    assert!(
+        swarm(&["--search", "drills"]).is_err_and(|error| error.contains("--search state-machines, not"))
+    );
+    let past = crate::search::swarm::read(folder.path()).expect("results").expect("a header");
+    let [record] = &past.records[..] else { panic!("one run") };
+    assert!(record.replay.ends_with("replay 1 --trace --search state-machines"), "{}", record.replay);
+    assert!(record.compared.iter().any(|(invariant, count)| invariant == "RowsLeave" && count > 0));
+}
+
+#[test]
 fn a_resumed_swarm_keeps_its_protocol_in_results_and_replay_commands() {
     let folder = tempfile::tempdir().expect("a folder");
     let swarm = |more: &[&str]| {
         let out = folder.path().to_str().expect("a plain path");
-        let words = ["sim", "swarm", "--start", "10", "--seeds", "1", "--resume", "--out", out];
+        let words =
+            ["sim", "swarm", "--search=consensus", "--start", "10", "--seeds", "1", "--resume", "--out", out];
         let cli = CustomCli::try_parse_from(words.iter().chain(more)).expect("a swarm");
         super::run_one(&standard::simulation(), &REPLAYER, cli.command, false)
     };
     assert_eq!(swarm(&["--consensus", "raft"]), Ok(0));
     assert_eq!(swarm(&[]), Ok(0));
-    assert!(swarm(&["--consensus", "vsr"]).is_err_and(|error| error.contains("--consensus raft, not")));
+    assert!(
+        swarm(&["--consensus", "vsr"])
+            .is_err_and(|error| error.contains("--consensus raft --search consensus, not"))
+    );
     let past = crate::search::swarm::read(folder.path()).expect("results").expect("a header");
     let [record] = &past.records[..] else { panic!("one run") };
-    assert!(record.replay.ends_with("replay 10 --trace --consensus raft"), "{}", record.replay);
+    assert!(
+        record.replay.ends_with("replay 10 --trace --consensus raft --search consensus"),
+        "{}",
+        record.replay
+    );
     assert!(record.compared.iter().any(|(invariant, count)| invariant == "OwnTermCommit" && count > 0));
 }
 

@@ -91,9 +91,6 @@ pub struct BrokerSetup {
     pub kafka_late_ppm: u32,
     /// The user who draws every call of the API at random.
     pub generator: Option<GeneratorSetup>,
-    /// The number of dense histories of commands that the event database and the coordinator each run
-    /// without a cluster, when the brokers stop.
-    pub mixes: u32,
     /// The trials that follow, in this order, once the brokers owe the other users nothing.
     pub calm: Vec<CalmTrial>,
 }
@@ -157,7 +154,6 @@ impl BrokerSetup {
             kafka_late_ppm: if kafka.is_empty() { 0 } else { *draw.pick(&[20_000, 100_000, 250_000]) },
             kafka,
             generator: None,
-            mixes: 4,
             calm: Vec::new(),
             page_rows: 0,
             history: features.has(Feature::History),

@@ -94,11 +94,6 @@ impl fmt::Display for Feature {
     }
 }
 
-/// Returns the option that selects `profile`, with a leading space, or nothing for `None`.
-pub(crate) fn profile_option(profile: Option<Feature>) -> String {
-    profile.map_or_else(String::new, |feature| format!(" --profile {feature}"))
-}
-
 /// The features of a seed that has brokers.
 pub(super) struct Features {
     chosen: Vec<Feature>,

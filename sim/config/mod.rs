@@ -17,6 +17,7 @@ mod node_changes;
 mod placed_seeds;
 mod placement;
 mod runs;
+mod searches;
 mod seed;
 mod shaping;
 mod staged;
@@ -38,7 +39,7 @@ use crate::time::{MILLISECOND, SECOND, WorldTime};
 pub use brokers::{BrokerSetup, TimedPublish};
 pub use calm::CalmTrial;
 pub use cron::{Cron, SimZone};
-pub(crate) use features::{Feature, profile_option};
+pub(crate) use features::Feature;
 pub use forks::Ahead;
 pub use generator::GeneratorSetup;
 pub use habits::{Habits, TopicModel};
@@ -48,6 +49,7 @@ pub(crate) use node_changes::NODE_CHANGES;
 pub use node_changes::NodeStep;
 pub use placed_seeds::PLACED;
 pub use placement::{PlacementSetup, PlacementStep};
+pub(crate) use searches::{Focus, Search};
 
 /// Maximum number of nodes in a run without placement.
 pub const NODES_MAX: u32 = 7;
@@ -156,6 +158,10 @@ pub struct Setup {
     pub(crate) flush_gap_ns: u64,
     /// The rows that a node keeps in memory before it moves some to runs.
     pub(crate) hot_rows: Option<NonZeroU32>,
+    /// The dense histories of commands that the event database and the coordinator each run at the end, without a cluster.
+    pub(crate) mixes: u32,
+    /// The rounds of staged disasters that follow, each on a small cluster of its own.
+    pub(crate) drills: u32,
 }
 
 impl Setup {
@@ -272,6 +278,8 @@ impl Default for Setup {
             disk_writes_max: None,
             flush_gap_ns: 0,
             hot_rows: None,
+            mixes: 0,
+            drills: 0,
         }
     }
 }

@@ -12,9 +12,8 @@ use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 impl Setup {
-    /// Completes the base of a seed, except for its protocols. A seed that draws `profile` by itself stays
-    /// as it is.
-    pub(crate) fn with_features(self, profile: Option<Feature>) -> Self {
+    /// Adds brokers and their features to the base of a seed. A seed that draws `profile` by itself stays as it is.
+    pub(super) fn with_features(self, profile: Option<Feature>) -> Self {
         let mut forced = forced_by_range(self.seed).to_vec();
         let usual = self.clone().forcing(&forced);
         if profile.is_none_or(|feature| usual.has(feature)) {
@@ -59,11 +58,7 @@ impl Setup {
         let draw = |part| randomness.draw(Purpose::Config, part, &[FEATURES]);
         // A broker expects a replica of each of its groups on its node.
         let has_fixed_members = self.groups.iter().all(|init| !self.changes_members_of(init.group));
-        let suits_brokers = has_fixed_members && !self.beyond_budget;
-        if forced.is_empty() && (!suits_brokers || draw(0).below(6) == 0) {
-            return Self::drawn(self);
-        }
-        if !suits_brokers {
+        if !has_fixed_members || self.beyond_budget {
             self.changes.clear();
             self.beyond_budget = false;
         }
@@ -203,7 +198,7 @@ impl Setup {
     }
 }
 
-fn forced_by_range(seed: u64) -> &'static [Feature] {
+pub(super) fn forced_by_range(seed: u64) -> &'static [Feature] {
     match seed {
         _ if KAFKA.contains(&seed) => &[Feature::Kafka, Feature::Transactions],
         _ if PLACED.contains(&seed) || LARGE.contains(&seed) => &[Feature::Placement, Feature::Splits],

@@ -22,7 +22,7 @@ pub use chronon_testbed::exit::{
     WRONG_USAGE, gravest,
 };
 
-use crate::config::{Feature, Setup};
+use crate::config::{Focus, Search, Setup};
 use crate::oracle::{self, Counts, Oracle, Violation};
 use crate::panics::{self, Caught};
 use crate::record::chronicle::Chronicle;
@@ -41,8 +41,7 @@ pub struct Simulation<A, W> {
     oracles: fn() -> Vec<Box<dyn Oracle>>,
     /// The protocol of all groups of a seed, or `None` if the seed draws them.
     consensus: Option<Protocol>,
-    /// The feature that every seed has.
-    profile: Option<Feature>,
+    focus: Focus,
 }
 
 /// The identity of one fork of a run.
@@ -273,7 +272,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// Creates a simulation that checks `application` with all oracles.
     pub fn new(application: A, workload: W) -> Self {
         let kinds = workload.kinds().iter().copied().chain(workload.rare_kind()).collect();
-        Self { application, workload, kinds, oracles: oracle::all, consensus: None, profile: None }
+        Self { application, workload, kinds, oracles: oracle::all, consensus: None, focus: Focus::default() }
     }
 
     /// Returns a simulation whose seeds run all groups under `consensus`. With `None`, which is the
@@ -282,25 +281,31 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     pub fn with_consensus(&self, consensus: Option<Protocol>) -> Self {
         Self {
             consensus,
-            profile: self.profile,
+            focus: self.focus,
             oracles: self.oracles,
             ..Self::new(self.application.clone(), self.workload.clone())
         }
     }
 
-    /// Returns this simulation with `profile` forced on in every seed.
+    /// Returns this simulation with its seeds narrowed to `focus`.
     ///
     /// # Errors
-    /// If the workload has no brokers, which a profile adds.
-    pub(crate) fn with_profile(self, profile: Option<Feature>) -> Result<Self, String> {
-        if profile.is_some() && !self.workload.has_brokers() {
-            return Err("--profile needs Chronon's brokers, which this application lacks; omit it".to_owned());
+    /// If the workload is not that of the event database, which alone has several searches.
+    pub(crate) fn with_focus(self, focus: Focus) -> Result<Self, String> {
+        if focus != Focus::default() && !self.workload.has_brokers() {
+            let option = if focus.profile.is_some() { "--profile" } else { "--search" };
+            return Err(format!("{option} needs Chronon's brokers, which this application lacks; omit it"));
         }
-        Ok(Self { profile, ..self })
+        Ok(Self { focus, ..self })
     }
 
-    pub(crate) fn profile(&self) -> Option<Feature> {
-        self.profile
+    pub(crate) fn focus(&self) -> Focus {
+        self.focus
+    }
+
+    /// Returns `None` for a custom application, whose seeds are all of one kind.
+    pub(crate) fn search_of(&self, seed: u64) -> Option<Search> {
+        self.workload.has_brokers().then(|| self.focus.search_of(seed))
     }
 
     /// Returns the protocol that [`Self::with_consensus`] has set.
@@ -317,7 +322,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     pub fn setup_of_seed(&self, seed: u64) -> Setup {
         let base = self.config_of_seed(seed);
         let mut setup =
-            if self.workload.has_brokers() { base.with_features(self.profile) } else { Setup::drawn(base) };
+            if self.workload.has_brokers() { base.with_search(self.focus) } else { Setup::drawn(base) };
         setup.draw_consensus(self.consensus);
         setup
     }

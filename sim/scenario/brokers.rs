@@ -25,7 +25,7 @@ pub(super) struct BrokerShape {
     tight_limits: bool,
     #[serde(default)]
     history: bool,
-    mixes: Option<Number<0, 10_000>>,
+    pub(super) mixes: Option<Number<0, 10_000>>,
     page_rows: Option<Number<0, 1000>>,
     partitions: Option<Number<0, 1000>>,
     splits: Option<Number<0, 100>>,
@@ -151,7 +151,6 @@ impl BrokerShape {
             tuning: self.tuning,
             tight_limits: self.tight_limits,
             history: self.history,
-            mixes: self.mixes.map_or(0, Number::get),
             page_rows: self.page_rows.map_or(0, Number::get),
             partitions: self.partitions.map_or(0, Number::get),
             splits: self.splits.map_or(0, Number::get),
@@ -296,7 +295,6 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
     } = *setup;
     let numbers = [
         ("tuning", tuning),
-        ("mixes", setup.mixes),
         ("page_rows", setup.page_rows),
         ("partitions", setup.partitions),
         ("splits", setup.splits),

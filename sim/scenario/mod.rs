@@ -68,7 +68,7 @@ pub use files::files_of;
 pub use keys::{Key, Table, keys};
 pub(crate) use save::text_of_run;
 use shape::{ClientsShape, File, ForkShape, GroupShape};
-use value::{Count, NodesShape, Spanned};
+use value::{Count, NodesShape, Number, Spanned};
 
 /// A parsed and validated scenario.
 #[derive(Clone, Debug)]
@@ -114,6 +114,9 @@ impl Scenario {
         config.flush_gap_ns = file.cluster.flush_gap.map_or(0, |gap| gap.0);
         config.hot_rows = file.cluster.hot_rows.and_then(|rows| NonZeroU32::new(rows.get()));
         config.operations_min = file.operations_min.unwrap_or(config.operations_min);
+        let broker_mixes = file.broker.as_ref().and_then(|broker| broker.mixes).map_or(0, Number::get);
+        config.mixes = file.mixes.map_or(broker_mixes, Number::get);
+        config.drills = file.drills.map_or(broker_mixes.min(1), Number::get);
         let cluster = file.cluster.id.map_or(config.groups[0].cluster, |id| ClusterId::new(u128::from(id)));
         config.groups = groups(&file.group, kinds, &nodes, cluster)?;
         check_limits(&config)?;

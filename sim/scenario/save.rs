@@ -45,6 +45,8 @@ impl fmt::Display for ScenarioText<'_> {
         put(f, "operations_min", config.operations_min, usual.operations_min, plain)?;
         put(f, "beyond_budget", config.beyond_budget, usual.beyond_budget, plain)?;
         put(f, "disks_lost_max", config.disks_lost_max, usual.disks_lost_max, plain)?;
+        put(f, "mixes", config.mixes, usual.mixes, plain)?;
+        put(f, "drills", config.drills, usual.drills, plain)?;
         write_cluster(f, config, &usual)?;
         write_groups(f, config, &usual)?;
         write_clients(f, config, &usual)?;

@@ -10,8 +10,8 @@ use super::error::Located;
 use super::fault_shape::FaultShape;
 use super::placement::PlacementShape;
 use super::value::{
-    CommandBytes, Count, Credits, Drift, EventsAtOnce, NodesShape, Ns, PayloadBytes, Share, Spanned, Timer,
-    Word, seed,
+    CommandBytes, Count, Credits, Drift, EventsAtOnce, NodesShape, Ns, Number, PayloadBytes, Share, Spanned,
+    Timer, Word, seed,
 };
 use super::within;
 use crate::config::{Build, ClientModel, EventsModel, Habits, OperatorModel, Setup, TopicModel};
@@ -33,6 +33,8 @@ pub(super) struct File {
     #[serde(default)]
     pub(super) beyond_budget: bool,
     pub(super) disks_lost_max: Option<Count>,
+    pub(super) mixes: Option<Number<0, 10_000>>,
+    pub(super) drills: Option<Number<0, 10_000>>,
     pub(super) cluster: ClusterShape,
     #[serde(default)]
     pub(super) group: Vec<GroupShape>,

@@ -86,11 +86,12 @@ mod tests {
     use crate::config::Ahead;
     use crate::forgetful::failing;
 
+    use crate::config::Search;
     use crate::standard;
 
     #[test]
     fn a_fork_is_reproduced_from_its_seed_step_and_branch() {
-        let simulation = standard::simulation();
+        let simulation = standard::searching(Search::Consensus);
         let config = simulation.setup_of_seed(10);
         let all = simulation
             .execute_forks(&config, (3_000, 4), Ahead::Drawn, 2, &|_| false)

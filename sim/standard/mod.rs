@@ -27,6 +27,13 @@ pub fn simulation() -> Simulation<Standard, StandardWorkload> {
     Simulation::new(Standard, StandardWorkload::default())
 }
 
+/// Returns the simulation whose seeds all run in one search.
+#[cfg(test)]
+pub(crate) fn searching(search: crate::config::Search) -> Simulation<Standard, StandardWorkload> {
+    let focus = crate::config::Focus { search: Some(search), profile: None };
+    simulation().with_focus(focus).expect("the workload has brokers")
+}
+
 /// An application that adds groups of kind `fragile` to [`Builtin`].
 #[derive(Clone, Copy, Debug)]
 pub struct Standard;

@@ -9,8 +9,8 @@ use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::Schema;
 use chronon_db::events::EventsCommand;
 
-use super::{StandardWorkload, simulation};
-use crate::config::{Feature, KAFKA, NODE_CHANGES, PLACED, Setup};
+use super::{StandardWorkload, searching, simulation};
+use crate::config::{Feature, Focus, KAFKA, NODE_CHANGES, PLACED, Search, Setup};
 use crate::faults::plan::kind::{FaultKind, STAGED_WORDS};
 use crate::faults::staged::{Moment, Strike, Target};
 use crate::random::{Purpose, Randomness};
@@ -45,9 +45,14 @@ impl Values {
     }
 }
 
-fn setups(count: u64) -> impl Iterator<Item = Setup> {
-    let simulation = simulation();
+fn setups_of(search: Search, count: u64) -> impl Iterator<Item = Setup> {
+    let simulation = searching(search);
     (1..=count).map(move |seed| simulation.setup_of_seed(seed))
+}
+
+/// Returns runs of the two searches that draw a cluster, half of each.
+fn setups(count: u64) -> impl Iterator<Item = Setup> {
+    setups_of(Search::Cluster, count / 2).chain(setups_of(Search::Consensus, count).skip(count as usize / 2))
 }
 
 #[test]
@@ -74,13 +79,14 @@ fn seeds_vary_every_setting() {
     let exempt = [
         "setup.broker.generator.habits",
         "setup.broker.generator.without",
-        "setup.broker.mixes",
         "setup.broker.placement.writers",
         "setup.broker.publishes",
         "setup.changes",
         "setup.clients.requests_max",
         "setup.disks_lost_max",
+        "setup.drills",
         "setup.forks",
+        "setup.mixes",
         "setup.operations_min",
         "setup.plan",
         "setup.steps_max",
@@ -94,11 +100,11 @@ fn seeds_vary_every_setting() {
 const APART: &[(Feature, Feature, &str)] = &[];
 
 #[test]
-fn every_pair_of_features_meets_in_the_first_300_seeds() {
-    let all: Vec<Setup> = setups(300).collect();
+fn every_pair_of_features_meets_in_150_whole_clusters() {
+    let all: Vec<Setup> = setups_of(Search::Cluster, 150).collect();
     for first in Feature::all() {
         let with_first: Vec<&Setup> = all.iter().filter(|setup| setup.has(first)).collect();
-        assert!(with_first.len() >= 50, "only {} seeds have {first}", with_first.len());
+        assert!(with_first.len() >= 25, "only {} seeds have {first}", with_first.len());
         for second in Feature::all().filter(|second| first < *second) {
             let meetings = with_first.iter().filter(|setup| setup.has(second)).count();
             match APART.iter().find(|(left, right, _)| (*left, *right) == (first, second)) {
@@ -112,8 +118,10 @@ fn every_pair_of_features_meets_in_the_first_300_seeds() {
 #[test]
 fn a_profile_adds_its_feature_and_leaves_the_seeds_that_have_it() {
     for feature in Feature::all() {
-        let forcing = simulation().with_profile(Some(feature)).expect("the workload has brokers");
-        for usual in setups(30) {
+        let forcing = simulation()
+            .with_focus(Focus { search: None, profile: Some(feature) })
+            .expect("the workload has brokers");
+        for usual in setups_of(Search::Cluster, 30) {
             let forced = forcing.setup_of_seed(usual.seed);
             assert!(forced.has(feature), "seed {} lacks {feature}", usual.seed);
             assert_eq!(forced == usual, usual.has(feature), "seed {} with {feature}", usual.seed);
@@ -144,7 +152,7 @@ fn the_smoke_swarm_has_every_feature() {
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/steps.sh")).expect("a file");
     let list = steps.lines().find_map(|line| line.strip_prefix("readonly SMOKE_SEEDS=")).expect("the seeds");
     let seeds = list.trim_matches(['(', ')']).split(' ').map(|seed| seed.parse().expect("a seed"));
-    let runs: Vec<Setup> = seeds.map(|seed| simulation().setup_of_seed(seed)).collect();
+    let runs: Vec<Setup> = seeds.map(|seed| searching(Search::Cluster).setup_of_seed(seed)).collect();
     let missing: Vec<Feature> =
         Feature::all().filter(|feature| !runs.iter().any(|run| run.has(*feature))).collect();
     assert_eq!(missing, [], "choose other seeds for SMOKE_SEEDS in .ci/steps.sh");

@@ -11,6 +11,7 @@
 //! both copies continue identically. A run has two phases: first the planned faults happen, then
 //! all faults end and the cluster must converge.
 
+mod alone;
 mod brokers;
 mod chronicle;
 mod chunk_files;
@@ -95,6 +96,8 @@ pub struct World<A: ChrApplication, W> {
     /// The disk operations that `LoansHold` has checked.
     loan_checks: u64,
     inspections: u64,
+    /// The checks of the mixes and drills.
+    checks_alone: Counts,
     scrub_checks: u64,
     /// The time that the run may wait for the scrub, which does not count against its healing.
     scrubbing_ns: u64,
@@ -293,6 +296,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             steps_now: 0,
             loan_checks: 0,
             inspections: 0,
+            checks_alone: Counts::default(),
             scrub_checks: 0,
             scrubbing_ns: 0,
             agenda: Agenda::default(),
@@ -428,7 +432,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Returns the number of checks made for each invariant.
     pub fn counts(&self) -> Counts {
-        let mut counts = Counts::default();
+        let mut counts = self.checks_alone.clone();
         self.oracles.count(&mut counts);
         counts.add("LoansHold", self.loan_checks);
         counts.add("InspectionTrue", self.inspections);

@@ -187,6 +187,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         found.extend(self.inspect_disks());
         // A retired group may stop between entering an epoch and applying its entry.
         found.retain(|violation| violation.group.is_none_or(|group| !self.is_retired(group)));
+        match super::alone::run(&self.config) {
+            Ok(counts) => self.checks_alone = counts,
+            Err(violation) => found.push(violation),
+        }
         found.into_iter().for_each(|violation| self.oracles.report(violation));
         self.skip_pending_faults();
         self.trace.note(self.now, Entity::World, "end", [self.steps, self.operations], "converged");

@@ -11,6 +11,7 @@ use clap::Args;
 
 use super::interrupt::{self, INTERRUPTED};
 use super::progress::Progress;
+use crate::config::Search;
 use crate::run::ALL_HELD;
 use crate::search::consensus_text;
 use crate::search::mutants::{
@@ -50,7 +51,7 @@ pub(super) struct MutantsArgs {
     #[arg(long, value_name = "vsr|raft")]
     consensus: Option<Protocol>,
     /// Maximum number of seeds per mutant.
-    #[arg(long, value_name = "N", default_value = "300", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", default_value = "1500", value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
     /// Time limit of each mutant's swarm.
     #[arg(long = "for", id = "time", value_name = "SPAN", default_value = "5m", value_parser = parse_span)]
@@ -58,6 +59,14 @@ pub(super) struct MutantsArgs {
     /// Test only the mutants that have an `exhaust` key, with `exhaust` instead of a swarm.
     #[arg(long, conflicts_with_all = ["shrink", "seeds"])]
     exhaust: bool,
+    /// Only measure the processor time until each bug is found.
+    ///
+    /// This leaves out the equivalent mutants, those that need a build of their own, and the runs without the named fault.
+    #[arg(long, conflicts_with_all = ["exhaust", "shrink"])]
+    measure: bool,
+    /// Run every seed in this search [default: each seed draws one].
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["exhaust", "shrink"])]
+    search: Option<Search>,
     /// Shrink each failing run for at most SPAN, and write it to DIR/MUTANT.toml.
     #[arg(long, value_name = "SPAN", requires = "out", value_parser = parse_span)]
     shrink: Option<u64>,
@@ -87,6 +96,7 @@ pub(super) fn run(args: &MutantsArgs, json: bool) -> Result<u8, String> {
     // Validate all mutants before the first build.
     mutants.iter().try_for_each(|mutant| mutant.planted(&root).map(drop))?;
     mutants.retain(|mutant| !args.exhaust || mutant.exhaust.is_some());
+    mutants.retain(|mutant| !args.measure || mutant.equivalent.is_none());
     if let Some(protocol) = args.consensus {
         mutants.retain(|mutant| !args.names.is_empty() || mutant.consensus.unwrap_or_default() == protocol);
         mutants.iter_mut().for_each(|mutant| mutant.consensus = Some(protocol));
@@ -98,7 +108,15 @@ pub(super) fn run(args: &MutantsArgs, json: bool) -> Result<u8, String> {
     let budget = Budget { seeds: args.seeds, time: Duration::from_nanos(args.time) };
     let shrink = args.shrink.zip(args.out.as_deref());
     let shrink = shrink.map(|(ns, dir)| Shrinking { time: Duration::from_nanos(ns), dir });
-    let trial = Trial { tree: &tree, budget, exhaust: args.exhaust, shrink, stop: &stop };
+    let trial = Trial {
+        tree: &tree,
+        budget,
+        exhaust: args.exhaust,
+        only_measures: args.measure,
+        search: args.search,
+        shrink,
+        stop: &stop,
+    };
     let mut score = Score::default();
     if !json {
         println!("{}", Score::head());
@@ -129,6 +147,8 @@ fn open(args: &MutantsArgs, tree: &Tree) -> Result<(Option<Results>, Vec<Verdict
     let told = |error: ResultsError| error.to_string();
     let mut header = MutantsHeader::new(tree.hash(), args.seeds, args.time, args.shrink, args.exhaust);
     header.consensus = args.consensus;
+    header.measure = args.measure;
+    header.search = args.search;
     let (mut results, past) =
         Results::open(&dir.join(VERDICTS), MutantsHeader::read, Verdict::read).map_err(told)?;
     let Some(past) = past else {
@@ -141,12 +161,14 @@ fn open(args: &MutantsArgs, tree: &Tree) -> Result<(Option<Results>, Vec<Verdict
     if past.header != header {
         return Err(format!(
             "{}: these mutant verdicts are from another source tree or budget (--seeds {}, --for \
-             {}{}{}{}); use another --out directory",
+             {}{}{}{}{}{}); use another --out directory",
             past.path.display(),
             past.header.seeds,
             show_span(past.header.time_ns),
             past.header.shrink_ns.map_or_else(String::new, |ns| format!(", --shrink {}", show_span(ns))),
             if past.header.exhaust { ", --exhaust" } else { "" },
+            if past.header.measure { ", --measure" } else { "" },
+            past.header.search.map_or_else(String::new, |search| format!(", --search {search}")),
             consensus_text::option(past.header.consensus),
         ));
     }
@@ -174,6 +196,10 @@ fn judge_all(
                     Some(programs) => programs,
                     None => programs.insert(build(trial, &progress)?),
                 };
+                if trial.only_measures && !programs.shares(mutant) {
+                    progress.advance(format!("{score}"));
+                    continue;
+                }
                 let verdict = trial.judge(programs, mutant, &|how| progress.set_status(how))?;
                 // A failed build or crashed trial may be transient, so its verdict is not stored.
                 let lasts = !matches!(verdict.outcome, Outcome::DoesNotBuild(_) | Outcome::Broke(_));

@@ -5,7 +5,7 @@ mod roles;
 use chronon_core::collections::sorted::Order as _;
 
 use super::{Scenario, text_of_run};
-use crate::config::{Ahead, Fork, Setup};
+use crate::config::{Ahead, Fork, Search, Setup};
 use crate::env::net::{Endpoint, MessageKind};
 use crate::faults::plan::kind::FaultKind;
 use crate::report::explain::explain_run;
@@ -104,13 +104,11 @@ fn a_seed_that_is_saved_is_read_back_as_it_was_drawn() {
 }
 
 #[test]
-fn half_of_the_seeds_have_brokers_and_are_saved_with_them() {
+fn the_seeds_of_every_search_are_saved_whole() {
     let simulation = standard::simulation();
-    let all = (0..200).map(|seed| simulation.setup_of_seed(seed));
-    let with_brokers: Vec<Setup> = all.filter(|drawn| drawn.broker.is_some()).collect();
-    assert!((90..=130).contains(&with_brokers.len()), "{} of 200 seeds have brokers", with_brokers.len());
-    let changing = crate::config::NODE_CHANGES.take(40).map(|seed| simulation.setup_of_seed(seed));
-    for drawn in with_brokers.into_iter().chain(changing) {
+    let is_chosen = |seed: &u64| *seed < 100 || simulation.search_of(*seed) == Some(Search::Cluster);
+    for seed in (0..1250).filter(is_chosen).chain(crate::config::NODE_CHANGES.take(40)) {
+        let drawn = simulation.setup_of_seed(seed);
         let text = text_of_run("brokers", &drawn);
         let read = Scenario::parse(&text, simulation.kinds())
             .unwrap_or_else(|error| panic!("{}", error.show("a.toml", &text)));

@@ -64,7 +64,7 @@ impl Trial<'_> {
             command.args(["--consensus", protocol.name()]);
         }
         command.stdin(Stdio::null()).stdout(file(&out)?).stderr(file(&log)?);
-        let mut hunt = SearchResult { runs: 0, finding: None, out_of_time: false, unjudged: None };
+        let mut hunt = SearchResult::default();
         let status = match Running::start(&mut command)?.wait(self.stop, Some(until)) {
             Err(Ended::OutOfTime) => return Ok(SearchResult { out_of_time: true, ..hunt }),
             ended => ended?,

@@ -34,6 +34,8 @@ impl Trial<'_> {
         loop {
             let config = standard::simulation()
                 .with_consensus(Some(program.seed_consensus()))
+                .with_focus(self.focus())
+                .map_err(Ended::Failed)?
                 .setup_of_seed(finding.seed);
             // A run that ends without a result proves nothing.
             match self.passes_without(program, fault, &config, until) {

@@ -67,9 +67,14 @@ impl<'a> Programs<'a> {
         alone.try_for_each(|mutant| tree.check(&schemata.standalone_texts(&tree.copied(), mutant)?))
     }
 
+    /// Returns true if the shared binary has the mutant, so that it needs no build.
+    pub fn shares(&self, mutant: &Mutant) -> bool {
+        self.schemata.has(mutant)
+    }
+
     /// Returns a mutant's binary, or the compiler error. The next call may overwrite the binary.
     pub(super) fn of(&self, mutant: &Mutant, stop: &AtomicBool) -> Result<Result<Program, String>, Ended> {
-        if self.schemata.has(mutant) {
+        if self.shares(mutant) {
             return Ok(Ok(Program {
                 path: self.tree.work().join(SHARED),
                 chosen: Some(mutant.name.clone()),

@@ -31,7 +31,18 @@ impl Score {
 
     /// Returns the table's header row.
     pub fn head() -> String {
-        row(["mutant", "found by", "seeds", "build s", "swarm s", "fault", "it exposes", "exit", "shrunk"])
+        row([
+            "mutant",
+            "found by",
+            "seeds",
+            "build s",
+            "swarm s",
+            "cpu s",
+            "fault",
+            "it exposes",
+            "exit",
+            "shrunk",
+        ])
     }
 
     /// Returns a verdict's table row, followed by a line of detail if needed.
@@ -50,7 +61,7 @@ impl Score {
             Exposed::NotShown(tried) => format!("not in {tried} runs"),
         };
         let seconds = |ms: u64| format!("{:.1}", ms as f64 / 1e3);
-        let Verdict { name, seeds, build_ms, swarm_ms, fault, .. } = verdict;
+        let Verdict { name, seeds, build_ms, swarm_ms, cpu_ms, fault, .. } = verdict;
         let seeds = if *seeds == 0 { "-".to_owned() } else { seeds.to_string() };
         let build = seconds(*build_ms);
         let swarm = seconds(*swarm_ms);
@@ -59,7 +70,8 @@ impl Score {
             Smallest::Run(run) => describe(run),
             Smallest::Failed(what) => what.clone(),
         };
-        let line = row([name, by, &seeds, &build, &swarm, fault, &exposes, &exit, &shrunk]);
+        let line =
+            row([name, by, &seeds, &build, &swarm, &seconds(*cpu_ms), fault, &exposes, &exit, &shrunk]);
         match &verdict.outcome {
             Outcome::Found(finding) if verdict.equivalent => {
                 format!("{line}\n  FLAGGED, and it is no bug: seed {}: {}", finding.seed, finding.cause)
@@ -82,12 +94,30 @@ impl Score {
             "faults_asked": asked,
             "faults_shown": shown,
             "median_seeds": median,
+            "median_cpu_secs": self.median_cpu_secs(),
+            "cpu_secs": self.cpu_secs(),
             "shrunk": shrunk.runs,
             "median_faults": shrunk.faults,
             "median_shrink_secs": shrunk.secs,
             "wall_secs": wall.as_secs_f64(),
             "exit": self.exit_code(),
         })
+    }
+
+    /// Returns the processor time until the median bug is found. `None` unless more than half were found.
+    fn median_cpu_secs(&self) -> Option<f64> {
+        let until_found = |verdict: &Verdict| if verdict.is_right() { verdict.cpu_ms } else { u64::MAX };
+        let ms = median(self.bugs().map(until_found).collect())?;
+        (ms < u64::MAX).then_some(ms as f64 / 1e3)
+    }
+
+    /// Returns the processor time of the searches for all bugs, those in vain included.
+    fn cpu_secs(&self) -> f64 {
+        self.bugs().map(|verdict| verdict.cpu_ms).sum::<u64>() as f64 / 1e3
+    }
+
+    fn bugs(&self) -> impl Iterator<Item = &Verdict> {
+        self.verdicts.iter().filter(|verdict| !verdict.equivalent)
     }
 
     fn counts(&self) -> Counts {
@@ -165,7 +195,16 @@ impl fmt::Display for Score {
         if let Some(median) = median {
             write!(f, ", median {median} seeds")?;
         }
-        write!(f, ", the named fault exposes {shown} of {asked}")?;
+        if let Some(median) = self.median_cpu_secs() {
+            write!(
+                f,
+                ", {median:.1} processor seconds for the median bug and {:.0} for all",
+                self.cpu_secs()
+            )?;
+        }
+        if asked > 0 {
+            write!(f, ", the named fault exposes {shown} of {asked}")?;
+        }
         if let Shrunk { runs, faults: Some(faults), secs: Some(secs) } = shrunk {
             write!(f, ", {runs} shrunk to a median of {faults} faults in {secs:.1} s")?;
         }
@@ -173,8 +212,8 @@ impl fmt::Display for Score {
     }
 }
 
-fn row([name, by, seeds, build, swarm, fault, exposes, exit, shrunk]: [&str; 9]) -> String {
-    let found = format!("{name:<48}{by:<22}{seeds:>6}{build:>9}{swarm:>9}");
+fn row([name, by, seeds, build, swarm, cpu, fault, exposes, exit, shrunk]: [&str; 10]) -> String {
+    let found = format!("{name:<48}{by:<22}{seeds:>6}{build:>9}{swarm:>9}{cpu:>9}");
     let row = format!("{found}  {fault:<18}{exposes:<16}{exit:>4}  {shrunk}");
     row.trim_end().to_owned()
 }
@@ -185,9 +224,10 @@ mod tests {
     use crate::search::mutants::Verdict;
 
     fn verdict(equivalent: bool, outcome: &str, seeds: u64, exposed: &str) -> Verdict {
+        let cpu_ms = 100 * seeds;
         let line = format!(
             "{{\"type\":\"mutant\",\"name\":\"m\",\"digest\":\"d\",\"equivalent\":{equivalent},\"fault\":\"crash\",\
-             \"outcome\":{outcome},\"seeds\":{seeds},\"build_ms\":1200,\"swarm_ms\":300,\"exposed\":{exposed},\"smallest\":\"not_asked\"}}"
+             \"outcome\":{outcome},\"seeds\":{seeds},\"build_ms\":1200,\"swarm_ms\":300,\"cpu_ms\":{cpu_ms},\"exposed\":{exposed},\"smallest\":\"not_asked\"}}"
         );
         Verdict::read(line.as_bytes()).unwrap_or_else(|error| panic!("{error:?}"))
     }
@@ -208,13 +248,11 @@ mod tests {
         let equivalent = verdict(true, "\"survived\"", 300, "\"not_asked\"");
         let (text, exit) = score(&[bug.clone(), other, bug.clone(), equivalent.clone()]);
         assert_eq!(exit, 0);
-        assert_eq!(
-            score(&[]),
-            ("found 0 of 0 bugs, flagged 0 of 0 equivalents, the named fault exposes 0 of 0".to_owned(), 14)
-        );
+        assert_eq!(score(&[]), ("found 0 of 0 bugs, flagged 0 of 0 equivalents".to_owned(), 14));
         assert_eq!(
             text,
-            "found 3 of 3 bugs (100 %), flagged 0 of 1 equivalents, median 4 seeds, the named fault exposes 2 of 3"
+            "found 3 of 3 bugs (100 %), flagged 0 of 1 equivalents, median 4 seeds, 0.4 processor seconds for the \
+             median bug and 2 for all, the named fault exposes 2 of 3"
         );
         let wrong = [
             (verdict(false, "\"survived\"", 300, "\"not_asked\""), "NOT FOUND"),
@@ -235,6 +273,6 @@ mod tests {
     fn a_line_names_the_oracle_the_seeds_the_seconds_and_the_fault() {
         let line = Score::line(&verdict(false, FOUND, 4, r#"{"shown":4}"#));
         let words: Vec<&str> = line.split_whitespace().collect();
-        assert_eq!(words, ["m", "StateSafety", "4", "1.2", "0.3", "crash", "yes,", "seed", "4", "10"]);
+        assert_eq!(words, ["m", "StateSafety", "4", "1.2", "0.3", "0.4", "crash", "yes,", "seed", "4", "10"]);
     }
 }

@@ -15,6 +15,7 @@ use super::programs::{Program, Programs};
 use super::smallest::Shrinking;
 use super::tree::Tree;
 use super::verdict::{Exposed, Finding, Outcome, Smallest, Verdict};
+use crate::config::{Focus, Search};
 use crate::run::{ALL_HELD, GAVE_UP, NOTHING_COMPARED, WRONG_USAGE};
 use crate::search::swarm::Record;
 
@@ -43,6 +44,10 @@ pub struct Trial<'a> {
     /// True to use the exhaustive crash search, instead of a swarm, for mutants with an `exhaust`
     /// key.
     pub exhaust: bool,
+    /// True to leave out the repetition without the declared fault.
+    pub only_measures: bool,
+    /// The search of all seeds. Scenarios have none.
+    pub(crate) search: Option<Search>,
     /// Options for shrinking failing runs. `None` disables shrinking.
     pub shrink: Option<Shrinking<'a>>,
     /// A flag that cancels the trial when set.
@@ -50,8 +55,11 @@ pub struct Trial<'a> {
 }
 
 /// The result of a search over a range of seeds.
+#[derive(Default)]
 pub(super) struct SearchResult {
     pub(super) runs: u64,
+    /// The seed and the processor time of each finished run.
+    pub(super) costs_us: Vec<(u64, u64)>,
     /// The failure with the lowest seed.
     pub(super) finding: Option<Finding>,
     pub(super) out_of_time: bool,
@@ -62,6 +70,7 @@ pub(super) struct SearchResult {
 impl SearchResult {
     /// Records the result of one run.
     pub(super) fn note(&mut self, record: &Record) {
+        self.costs_us.push((record.seed, record.processor_us()));
         match record.exit {
             ALL_HELD => {}
             // An unmet scenario expectation counts as finding the mutant.
@@ -71,6 +80,13 @@ impl SearchResult {
             }
             _ => self.finding = lower(self.finding.take(), record),
         }
+    }
+
+    /// Returns the processor time of the runs up to the first failure, or of all. Later seeds ran only because a core was
+    /// free.
+    fn cpu_ms(&self) -> u64 {
+        let last = self.finding.as_ref().map_or(u64::MAX, |finding| finding.seed);
+        self.costs_us.iter().filter(|(seed, _)| *seed <= last).map(|(_, cost)| cost).sum::<u64>() / 1000
     }
 }
 
@@ -94,7 +110,7 @@ impl Trial<'_> {
             Ok(program) => program,
             Err(what) => {
                 let outcome = Outcome::DoesNotBuild(what);
-                return Ok(verdict(outcome, 0, [build_ms, 0]));
+                return Ok(verdict(outcome, 0, [build_ms, 0, 0]));
             }
         };
         let began = Instant::now();
@@ -105,11 +121,11 @@ impl Trial<'_> {
         let (hunt, way) = match self.search(&program, mutant, until, swarm) {
             Ok(searched) => searched,
             Err(Ended::Failed(what)) => {
-                return Ok(verdict(Outcome::Broke(what), 0, [build_ms, millis(began)]));
+                return Ok(verdict(Outcome::Broke(what), 0, [build_ms, millis(began), 0]));
             }
             Err(ended) => return Err(ended),
         };
-        let times = [build_ms, millis(began)];
+        let times = [build_ms, millis(began), hunt.cpu_ms()];
         let Some(finding) = hunt.finding else {
             let outcome = match hunt.unjudged {
                 Some(unjudged) => Outcome::Broke(unjudged),
@@ -120,7 +136,7 @@ impl Trial<'_> {
         };
         tell(format!("{}: without {}", mutant.name, mutant.fault));
         let exposed = match way {
-            _ if mutant.equivalent.is_some() => Exposed::NotAsked,
+            _ if self.only_measures || mutant.equivalent.is_some() => Exposed::NotAsked,
             Method::Swarm => self.exposed(&program, &mutant.fault, &finding, seeds, until)?,
             Method::Scenario(file) => self.exposed_in(&program, &mutant.fault, &finding, file, until)?,
             Method::Exhaust => Exposed::NotAsked,
@@ -143,6 +159,10 @@ impl Trial<'_> {
         Ok(verdict)
     }
 
+    pub(super) fn focus(&self) -> Focus {
+        Focus { search: self.search, profile: None }
+    }
+
     /// Runs a swarm over seeds `first..=last`, until one fails and all lower seeds have finished.
     /// The expectations of a `scenario` are ignored, since they may need its own seed.
     pub(super) fn hunt(
@@ -161,11 +181,14 @@ impl Trial<'_> {
         command.args(["--json", "swarm", "--start", &first.to_string(), "--seeds", &count.to_string()]);
         let consensus = scenario.map_or(Some(program.seed_consensus()), |_| program.consensus);
         command.args(consensus.iter().flat_map(|protocol| ["--consensus", protocol.name()]));
+        if scenario.is_none() {
+            command.args(self.focus().to_string().split_whitespace());
+        }
         command.args(scenario).current_dir(self.tree.copied());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors);
         let mut running = Running::start(&mut command)?;
         let lines = lines_of(&mut running)?;
-        let mut hunt = SearchResult { runs: 0, finding: None, out_of_time: false, unjudged: None };
+        let mut hunt = SearchResult::default();
         let mut below: Vec<u64> = Vec::new();
         loop {
             match lines.recv_timeout(POLL_INTERVAL) {
@@ -298,7 +321,16 @@ pub(super) mod tests {
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("a program");
         let stop = AtomicBool::new(false);
         let budget = Budget { seeds: 1, time };
-        Trial { tree: &tree, budget, exhaust: false, shrink: None, stop: &stop }.hunt(
+        Trial {
+            tree: &tree,
+            budget,
+            exhaust: false,
+            only_measures: false,
+            search: None,
+            shrink: None,
+            stop: &stop,
+        }
+        .hunt(
             &Program { path: program, chosen: None, consensus: None },
             scenario,
             seeds,
@@ -314,7 +346,10 @@ pub(super) mod tests {
         let began = Instant::now();
         let script = [run(12, 0), run(13, 10), run(11, 10), run(14, 10), "sleep 60".to_owned()].concat();
         let hunt = hunt(&script, (11, 20), LONG).unwrap_or_else(|ended| panic!("{ended:?}"));
-        assert_eq!((hunt.runs, hunt.finding.map(|finding| finding.seed)), (3, Some(11)));
+        assert_eq!((hunt.runs, hunt.finding.as_ref().map(|finding| finding.seed)), (3, Some(11)));
+        assert_eq!(hunt.costs_us, [(12, 3), (13, 3), (11, 3)]);
+        let costly = SearchResult { costs_us: vec![(12, 5000), (10, 2000), (11, 1000)], ..hunt };
+        assert_eq!(costly.cpu_ms(), 3);
         assert!(began.elapsed() < LONG, "the search ends without waiting for later seeds");
     }
 

@@ -4,6 +4,7 @@ use chronon_core::types::Protocol;
 use serde::{Deserialize, Serialize};
 
 use super::mutant::Mutant;
+use crate::config::Search;
 use crate::search::consensus_text;
 use crate::search::results_file::{LineError, read_json};
 
@@ -24,6 +25,12 @@ pub struct MutantsHeader {
     /// True if the exhaustive crash search was used.
     #[serde(default)]
     pub exhaust: bool,
+    /// True if only the time until each failure was measured.
+    #[serde(default)]
+    pub measure: bool,
+    /// The search that `--search` selected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) search: Option<Search>,
     /// The protocol that was selected for all groups, as by `--consensus`.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "consensus_text")]
     pub consensus: Option<Protocol>,
@@ -45,6 +52,8 @@ impl MutantsHeader {
             time_ns,
             shrink_ns,
             exhaust,
+            measure: false,
+            search: None,
             consensus: None,
         }
     }
@@ -80,6 +89,9 @@ pub struct Verdict {
     pub build_ms: u64,
     /// Search time in milliseconds, until the bug was found or the search ended.
     pub swarm_ms: u64,
+    /// Processor time in milliseconds of the runs up to the first failing one, or of all.
+    #[serde(default)]
+    pub cpu_ms: u64,
     /// The result of repeating the failing run without the declared fault.
     pub exposed: Exposed,
     /// The result of shrinking the failing run.
@@ -173,7 +185,12 @@ pub struct BeforeAfter {
 
 impl Verdict {
     /// Creates a verdict with `exposed` and `smallest` set to `NotAsked`.
-    pub fn new(mutant: &Mutant, outcome: Outcome, seeds: u64, [build_ms, swarm_ms]: [u64; 2]) -> Self {
+    pub fn new(
+        mutant: &Mutant,
+        outcome: Outcome,
+        seeds: u64,
+        [build_ms, swarm_ms, cpu_ms]: [u64; 3],
+    ) -> Self {
         Self {
             line: LineOfMutant::Mutant,
             name: mutant.name.clone(),
@@ -184,6 +201,7 @@ impl Verdict {
             seeds,
             build_ms,
             swarm_ms,
+            cpu_ms,
             exposed: Exposed::NotAsked,
             smallest: Smallest::NotAsked,
         }

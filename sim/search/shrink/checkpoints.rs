@@ -64,13 +64,16 @@ const SAVED_MAX: u64 = 12;
 #[cfg(test)]
 mod tests {
     use super::Checkpoints;
+    use crate::config::Search;
     use crate::standard;
     use crate::time::SECOND;
 
     #[test]
     fn a_resumed_run_equals_a_run_from_the_start() {
-        let simulation = standard::simulation();
-        for seed in 1..=4 {
+        for (seed, search) in
+            (1..).zip([Search::Consensus, Search::Consensus, Search::Cluster, Search::Cluster])
+        {
+            let simulation = standard::searching(search);
             let mut whole = simulation.setup_of_seed(seed);
             whole.faults_ns = 12 * SECOND;
             whole.operations_min = 0;

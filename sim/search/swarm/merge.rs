@@ -31,7 +31,7 @@ pub struct Merged {
 /// directory named `lost+found` without readable results is skipped: `merge /results/*` names it on
 /// an ext4 volume, where only root may read it.
 ///
-/// Runs of one seed with different `--consensus` options, profiles or scenarios are different runs, and all
+/// Runs of one seed with different protocols, searches, profiles or scenarios are different runs, and all
 /// count. Each swarm must be complete by itself: a shard of another one does not stand in for its own.
 ///
 /// # Errors

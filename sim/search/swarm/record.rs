@@ -7,7 +7,7 @@ use chronon_core::types::Protocol;
 use chronon_testbed::search::swarm::{Failed, RunRecord};
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Feature, profile_option};
+use crate::config::{Focus, Search};
 use crate::faults::plan::kind::STAGED_WORDS;
 use crate::oracle::Counts;
 use crate::record::marks::MarkCounts;
@@ -32,6 +32,9 @@ pub struct Record {
     /// The protocol that was selected for all groups, as by `--consensus`.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "consensus_text")]
     pub consensus: Option<Protocol>,
+    /// The search of a seed in a swarm.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) search: Option<Search>,
     /// The exit status for this run alone.
     pub exit: u8,
     /// The kind of failure: see [`Cause::word`].
@@ -48,6 +51,9 @@ pub struct Record {
     pub simulated_ns: u64,
     /// Wall-clock duration.
     pub wall_us: u64,
+    /// The processor time of a seed in a swarm, with its repetition and its forks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cpu_us: Option<u64>,
     /// Number of nodes.
     pub nodes: u32,
     /// Number of groups.
@@ -119,9 +125,18 @@ impl Record {
         })
     }
 
-    /// Notes the run's profile in the replay command.
-    pub(crate) fn with_profile(self, profile: Option<Feature>) -> Self {
-        Self { replay: self.replay + &profile_option(profile), ..self }
+    /// Notes the options that have narrowed the seed in the replay command.
+    pub(crate) fn with_focus(self, focus: Focus) -> Self {
+        Self { replay: format!("{}{focus}", self.replay), ..self }
+    }
+
+    pub(crate) fn of_search(self, search: Option<Search>) -> Self {
+        Self { search, ..self }
+    }
+
+    /// Returns the processor time of the run. A replay has one thread, so its wall time stands for that.
+    pub(crate) fn processor_us(&self) -> u64 {
+        self.cpu_us.unwrap_or(self.wall_us)
     }
 
     /// Notes in the replay command that the run's seed replaced that of its scenario.
@@ -139,6 +154,7 @@ impl Record {
             name: None,
             seed: report.seed,
             consensus: None,
+            search: None,
             exit: report.exit_code(),
             kind,
             site,
@@ -147,6 +163,7 @@ impl Record {
             steps: report.steps,
             simulated_ns: report.simulated.as_nanos(),
             wall_us: u64::try_from(report.wall.as_micros()).unwrap_or(u64::MAX),
+            cpu_us: None,
             nodes: report.nodes,
             groups: report.groups as u64,
             stall: report.stall.clone(),

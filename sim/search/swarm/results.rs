@@ -8,7 +8,7 @@ use chronon_testbed::search::swarm::{self, RESULTS, Seeds, shard_text};
 use serde::{Deserialize, Serialize};
 
 use super::record::Record;
-use crate::config::{Feature, profile_option};
+use crate::config::{Feature, Focus, Search};
 use crate::search::consensus_text;
 use crate::search::results_file::{self, LineError, Results, ResultsError, read_json, read_lines};
 use crate::units::Shard;
@@ -31,6 +31,9 @@ pub struct Header {
     /// The protocol that was selected for all groups, as by `--consensus`.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "consensus_text")]
     pub consensus: Option<Protocol>,
+    /// The search that `--search` selected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) search: Option<Search>,
     /// The feature that `--profile` forced on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) profile: Option<Feature>,
@@ -69,6 +72,7 @@ impl Header {
             shard,
             check_determinism,
             consensus: None,
+            search: None,
             profile: None,
             scenario: None,
             version,
@@ -90,6 +94,10 @@ impl Header {
         Seeds::new(self.start, self.seeds, self.shard)
     }
 
+    pub(crate) fn focus(&self) -> Focus {
+        Focus { search: self.search, profile: self.profile }
+    }
+
     /// Returns the command-line options that give this header.
     pub fn arguments(&self) -> String {
         self.outline().arguments()
@@ -102,7 +110,7 @@ impl Header {
             seeds: self.seeds,
             shard: self.shard,
             check_determinism: self.check_determinism,
-            options: consensus_text::option(self.consensus) + &profile_option(self.profile),
+            options: format!("{}{}", consensus_text::option(self.consensus), self.focus()),
             scenario: self.scenario.clone(),
             version: self.version.clone(),
             program: self.program.clone(),

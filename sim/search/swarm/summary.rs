@@ -7,7 +7,7 @@ use chronon_testbed::search::swarm::Verdicts;
 
 use super::record::Record;
 use super::record::is_custom;
-use crate::config::OPERATIONS_MIN;
+use crate::config::{OPERATIONS_MIN, Search};
 use crate::oracle::{Counts, GIVEN_UP};
 use crate::record::marks::{AnyMark, MarkTally};
 use crate::record::tally::Tally;
@@ -31,6 +31,20 @@ pub struct Summary {
     comparing: SortedMap<String, u64>,
     marks: MarkTally,
     usage: UsageTally,
+    searches: SortedMap<Search, Spent>,
+}
+
+/// The part of a swarm that one search has had.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+struct Spent {
+    seeds: u64,
+    cpu_us: u64,
+}
+
+impl Spent {
+    fn cpu_secs(self) -> f64 {
+        self.cpu_us as f64 / 1e6
+    }
 }
 
 impl Summary {
@@ -55,6 +69,11 @@ impl Summary {
         }
         self.marks.add(&record.marks);
         self.usage.add(&record.usage);
+        if let Some(search) = record.search {
+            let spent = self.searches.entry(search).or_default();
+            spent.seeds += 1;
+            spent.cpu_us += record.processor_us();
+        }
     }
 
     /// Returns the number of runs.
@@ -118,8 +137,13 @@ impl Summary {
             self.shares().into_iter().map(|(name, share)| (name.to_owned(), share.into())).collect();
         let feature_shares: serde_json::Map<_, _> =
             self.usage.feature_shares().map(|(feature, share)| (feature.to_string(), share.into())).collect();
+        let of_search = |(search, spent): (&Search, &Spent)| {
+            (search.to_string(), serde_json::json!({ "seeds": spent.seeds, "cpu_secs": spent.cpu_secs() }))
+        };
+        let searches: serde_json::Map<_, _> = self.searches.iter().map(of_search).collect();
         serde_json::json!({
             "type": "summary",
+            "searches": searches,
             "runs": self.verdicts.runs(),
             "failed": self.failed(),
             "exit": self.exit_code(),
@@ -161,6 +185,14 @@ impl fmt::Display for Summary {
         for (name, values, scale) in rows {
             let [low, middle, high] = spread_of(values).map(|value| value as f64 / scale);
             writeln!(f, "{name:<22}{middle:>12.3}{low:>12.3}{high:>12.3}")?;
+        }
+        for (search, spent) in &self.searches {
+            writeln!(
+                f,
+                "search {search}: {} in {:.1} processor seconds",
+                plural(spent.seeds, "seed"),
+                spent.cpu_secs()
+            )?;
         }
         let several = self.groups.iter().filter(|groups| **groups > 1).count();
         let few = self.committed.iter().filter(|committed| **committed < OPERATIONS_MIN).count();

@@ -32,8 +32,7 @@ use crate::broker::placement::PlacementHistory;
 use crate::broker::tuning;
 use crate::broker::users::{Generated, Stimulus, Users, wall_ms};
 use crate::config::{BrokerSetup, Build};
-use crate::oracle::drills;
-use crate::oracle::{Counts, coordinator, event_fates};
+use crate::oracle::Counts;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::record::marks::MarkCounts;
 use crate::record::trace::Entity;
@@ -345,34 +344,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     fn stop_brokers(&mut self) {
         let Some(brokers) = &mut self.brokers else { return };
-        for index in 0..self.config.broker.as_ref().map_or(0, |setup| setup.mixes) {
-            let seed =
-                Randomness::new(self.config.seed, 0).draw(Purpose::Config, index.into(), &[MIXES]).word();
-            match event_fates::mixes::run_mix(seed)
-                .and_then(|compared| Ok((compared, coordinator::run_mix(seed)?)))
-            {
-                Ok((compared, count)) => {
-                    let counts = &mut brokers.users.history.findings.counts;
-                    compared
-                        .of_jobs()
-                        .into_iter()
-                        .for_each(|(invariant, count)| counts.add(invariant, count));
-                    counts.add("SnapshotRestores", compared.snapshots);
-                    counts.add("RowsLeave", compared.freezes);
-                    counts.add(coordinator::INVARIANT, count);
-                }
-                Err(violation) => return self.oracles.report(violation),
-            }
-        }
-        if self.config.broker.as_ref().is_some_and(|setup| setup.mixes > 0) {
-            match drills::run(self.config.seed) {
-                Ok(invariants) => {
-                    let counts = &mut brokers.users.history.findings.counts;
-                    invariants.into_iter().for_each(|invariant| counts.add(invariant, 1));
-                }
-                Err(violation) => return self.oracles.report(violation),
-            }
-        }
         brokers.is_stopped = true;
         brokers.hosts.fill(None);
         self.trace.note(self.now, Entity::World, "brokers stop", [0, 0], "");
@@ -494,8 +465,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 const USERS: u64 = 1 << 48;
 /// Draw key for the tight limits of a broker.
 const TIGHT_LIMITS: u64 = 0xb5;
-/// Draw key for the seeds of the mixes.
-const MIXES: u64 = 0xbb;
 const STATUS_NS: u64 = 100 * MILLISECOND;
 const TICK_NS_MAX: u64 = 60 * MILLISECOND;
 /// The time from a user to a broker.

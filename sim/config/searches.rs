@@ -1,0 +1,154 @@
+//! The searches that share the seeds of a swarm. Each runs only the parts in which its bugs can lie, so it finds them
+//! in less processor time than whole clusters do.
+
+use std::fmt;
+
+use chronon_core::types::{GroupInit, NodeId};
+use serde::{Deserialize, Serialize};
+
+use super::features::Feature;
+use super::shaping::forced_by_range;
+use super::{Asks, BEYOND_BUDGET, Setup};
+use crate::random::{Purpose, Randomness};
+use crate::time::{MILLISECOND, WorldTime};
+
+/// The kind of run that a seed draws.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Deserialize, Serialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Search {
+    /// Dense commands on the event database and the coordinator, without a cluster.
+    StateMachines,
+    /// Consensus and storage under dense faults, without brokers.
+    Consensus,
+    /// Staged disasters, such as a lost majority, on small clusters.
+    Drills,
+    /// Whole clusters, with brokers and their users.
+    Cluster,
+}
+
+/// The options that narrow what seeds draw.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(crate) struct Focus {
+    pub search: Option<Search>,
+    /// A feature of every seed. Only whole clusters have features.
+    pub profile: Option<Feature>,
+}
+
+impl Search {
+    /// Each block of consecutive seeds has every search its number of times, so that a short swarm has the same shares as
+    /// a long one. The order within a block is random, so that shards get equal work.
+    fn of_seed(seed: u64) -> Self {
+        let mut block: Vec<Self> =
+            SEEDS_IN_A_BLOCK.iter().flat_map(|&(search, count)| std::iter::repeat_n(search, count)).collect();
+        let length = block.len() as u64;
+        let index = seed.wrapping_sub(1);
+        Randomness::new(index / length, 0).draw(Purpose::Config, 0, &[SEARCH]).shuffle(&mut block);
+        block[(index % length) as usize]
+    }
+}
+
+impl fmt::Display for Search {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(clap::ValueEnum::to_possible_value(self).expect("no variant is skipped").get_name())
+    }
+}
+
+impl Focus {
+    pub(crate) fn search_of(self, seed: u64) -> Search {
+        match self.search {
+            Some(search) => search,
+            None if self.profile.is_some() || !forced_by_range(seed).is_empty() => Search::Cluster,
+            None if BEYOND_BUDGET.contains(&seed) => Search::Consensus,
+            None => Search::of_seed(seed),
+        }
+    }
+}
+
+/// Prints the options as on a command line, each with a leading space.
+impl fmt::Display for Focus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.search.iter().try_for_each(|search| write!(f, " --search {search}"))?;
+        self.profile.iter().try_for_each(|feature| write!(f, " --profile {feature}"))
+    }
+}
+
+impl Setup {
+    /// Completes the base of a seed for its search, except for its protocols.
+    pub(crate) fn with_search(self, focus: Focus) -> Self {
+        match focus.search_of(self.seed) {
+            Search::StateMachines => Self { mixes: MIXES, ..self.without_cluster() },
+            Search::Consensus => Self::drawn(self.with_dense_faults()),
+            Search::Drills => Self { drills: DRILLS, ..self.without_cluster() },
+            Search::Cluster => self.with_features(focus.profile),
+        }
+    }
+
+    /// Returns the smallest run that commits anything. Mixes and drills follow it, so every command works on them.
+    fn without_cluster(self) -> Self {
+        let nodes = vec![NodeId::new(1)];
+        let group = GroupInit {
+            kind: "register".to_owned(),
+            voters: nodes.clone(),
+            archive: None,
+            ..self.groups[0].clone()
+        };
+        let groups = vec![group];
+        Self {
+            seed: self.seed,
+            nodes,
+            asking: Asks::everything(1, &groups),
+            groups,
+            faults_ns: 100 * MILLISECOND,
+            operations_min: 1,
+            ..Self::default()
+        }
+    }
+
+    /// Moves the faults of most seeds closer together. The other seeds leave more time for view changes and repairs.
+    fn with_dense_faults(mut self) -> Self {
+        let divisor = *Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[DENSITY]).pick(&[1, 2, 4, 4]);
+        let earlier = |at: WorldTime| WorldTime::from_nanos(at.as_nanos() / divisor);
+        self.faults_ns /= divisor;
+        self.plan.iter_mut().for_each(|fault| fault.at = earlier(fault.at));
+        self.changes.iter_mut().for_each(|change| change.at = earlier(change.at));
+        self
+    }
+}
+
+/// The weights follow from the cost of a seed. `docs/simulator/overview.md` has the shares of processor time.
+const SEEDS_IN_A_BLOCK: [(Search, usize); 4] =
+    [(Search::StateMachines, 6), (Search::Consensus, 12), (Search::Drills, 5), (Search::Cluster, 2)];
+const MIXES: u32 = 4;
+const DRILLS: u32 = 1;
+/// Draw key for the order of the searches in a block.
+const SEARCH: u64 = 0xc0;
+/// Draw key for the density of faults.
+const DENSITY: u64 = 0xc1;
+
+#[cfg(test)]
+mod tests {
+    use super::{Focus, SEEDS_IN_A_BLOCK, Search};
+    use crate::config::{BEYOND_BUDGET, KAFKA};
+
+    #[test]
+    fn the_default_swarm_has_each_search_in_its_share() {
+        for (search, count) in SEEDS_IN_A_BLOCK {
+            assert_eq!((1..=100).filter(|seed| Search::of_seed(*seed) == search).count(), 4 * count);
+        }
+    }
+
+    #[test]
+    fn no_shard_gets_most_of_the_clusters() {
+        for count in [2, 5, 25] {
+            let clusters = (1..=25_000).filter(|seed| Search::of_seed(*seed) == Search::Cluster);
+            let in_first = clusters.filter(|seed| seed % count == 0).count() as u64;
+            assert!((1500..2500).contains(&(in_first * count)), "{in_first} in one of {count} shards");
+        }
+    }
+
+    #[test]
+    fn a_range_of_seeds_keeps_its_search() {
+        assert!(KAFKA.take(30).all(|seed| Focus::default().search_of(seed) == Search::Cluster));
+        assert!(BEYOND_BUDGET.take(30).all(|seed| Focus::default().search_of(seed) == Search::Consensus));
+    }
+}

@@ -1,0 +1,31 @@
+//! Runs the mixes and the drills of a run, which need no part of its world.
+
+use crate::config::Setup;
+use crate::oracle::{Counts, Violation, coordinator, drills, event_fates};
+use crate::random::{Purpose, Randomness};
+
+/// Returns the checks that they have made, or the first violation.
+pub(super) fn run(setup: &Setup) -> Result<Counts, Violation> {
+    let draw_seed =
+        |index: u32, key| Randomness::new(setup.seed, 0).draw(Purpose::Config, index.into(), &[key]).word();
+    let mut counts = Counts::default();
+    for index in 0..setup.mixes {
+        let seed = draw_seed(index, MIXES);
+        let compared = event_fates::mixes::run_mix(seed)?;
+        compared.of_jobs().into_iter().for_each(|(invariant, count)| counts.add(invariant, count));
+        counts.add("SnapshotRestores", compared.snapshots);
+        counts.add("RowsLeave", compared.freezes);
+        counts.add(coordinator::INVARIANT, coordinator::run_mix(seed)?);
+    }
+    for index in 0..setup.drills {
+        // The kept seeds name their drill by the seed of the run.
+        let seed = if index == 0 { setup.seed } else { draw_seed(index, DRILLS) >> 1 };
+        drills::run(seed)?.into_iter().for_each(|invariant| counts.add(invariant, 1));
+    }
+    Ok(counts)
+}
+
+/// Draw key for the seeds of the mixes.
+const MIXES: u64 = 0xbb;
+/// Draw key for the seeds of the drills.
+const DRILLS: u64 = 0xc2;
