@@ -115,7 +115,7 @@ impl Setup {
     }
 }
 
-/// The weights follow from the cost of a seed. `docs/simulator/overview.md` has the shares of processor time.
+/// A whole cluster costs as much as ten to twenty other seeds, so these give it about half of the processor time.
 const SEEDS_IN_A_BLOCK: [(Search, usize); 4] =
     [(Search::StateMachines, 6), (Search::Consensus, 12), (Search::Drills, 5), (Search::Cluster, 2)];
 const MIXES: u32 = 4;

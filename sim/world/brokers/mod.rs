@@ -33,7 +33,7 @@ use crate::broker::tuning;
 use crate::broker::users::{Generated, Stimulus, Users, wall_ms};
 use crate::config::{BrokerSetup, Build};
 use crate::oracle::Counts;
-use crate::random::{Draw, Purpose, Randomness};
+use crate::random::{Draw, Purpose};
 use crate::record::marks::MarkCounts;
 use crate::record::trace::Entity;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
