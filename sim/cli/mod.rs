@@ -350,8 +350,9 @@ fn print_record(record: &Record, json: bool) {
     };
     let name = chronon_text::escape_line(&name);
     let protocol = record.consensus.map_or_else(String::new, |protocol| format!("{protocol}, "));
+    let waits = if record.name.is_some() { format!(", {}", tally.waits_text()) } else { String::new() };
     print::verdicts(&format!(
-        "{verdict} {name}: {protocol}{}, {}, {:.1} s simulated in {wall:.3} s, {}, {}{}, {}, trace {trace:.8}",
+        "{verdict} {name}: {protocol}{}, {}, {:.1} s simulated in {wall:.3} s, {}, {}{}, {}{waits}, trace {trace:.8}",
         plural(nodes, "node"),
         plural(groups, "group"),
         simulated.as_secs_f64(),

@@ -184,6 +184,9 @@ where
             println!("{line}");
         } else {
             let text = if self.args.verbose { summary.to_string() } else { summary.brief().to_string() };
+            if self.runner.scenario.is_some() {
+                println!("{}", summary.waits_text());
+            }
             super::print::verdicts(&format!("{text}, in {wall:.1} s"));
         }
         if self.runner.scenario.is_some() && summary.faults_skipped() > 0 {

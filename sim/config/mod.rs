@@ -30,7 +30,7 @@ use chronon_core::node::{Limits, NodeConfig, Timeouts};
 use chronon_core::types::{GroupId, GroupInit, Nanos, NodeId, Protocols};
 
 use crate::env::disk::DiskModel;
-use crate::env::net::NetModel;
+use crate::env::net::{Distances, NetModel};
 use crate::env::sink::SinkModel;
 pub use crate::faults::build::Build;
 use crate::faults::changes::Change;
@@ -102,6 +102,8 @@ pub struct Setup {
     pub(crate) disk: DiskModel,
     /// The behaviour of every network link.
     pub(crate) net: NetModel,
+    /// The delays between nodes that are far apart.
+    pub(crate) distances: Distances,
     /// The behaviour of the external systems that receive side effects.
     pub(crate) sinks: SinkModel,
     /// The behaviour of the operator who handles dead-lettered side effects.
@@ -245,6 +247,7 @@ impl Default for Setup {
             timeouts: Timeouts::default(),
             disk: DiskModel::default(),
             net: NetModel { delay_ns: 200_000, loss_ppm: 0, duplicate_ppm: 0 },
+            distances: Distances::new(),
             sinks: SinkModel::default(),
             operator: OperatorModel::default(),
             events: EventsModel::default(),

@@ -77,7 +77,7 @@ impl Setup {
     pub(crate) fn with_search(self, focus: Focus) -> Self {
         match focus.search_of(self.seed) {
             Search::StateMachines => Self { mixes: MIXES, ..self.without_cluster() },
-            Search::Consensus => Self::drawn(self.with_dense_faults()),
+            Search::Consensus => Self::drawn(self.with_dense_faults().with_sites()),
             Search::Drills => Self { drills: DRILLS, ..self.without_cluster() },
             Search::Cluster => self.with_features(focus.profile),
         }
@@ -113,6 +113,18 @@ impl Setup {
         self.changes.iter_mut().for_each(|change| change.at = earlier(change.at));
         self
     }
+
+    /// Divides the nodes of some seeds between two sites. Their quorums then have slow and fast members.
+    fn with_sites(mut self) -> Self {
+        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[SITES]);
+        if draw.below(8) == 0 {
+            let delay_ns = draw.between(5, 40) * MILLISECOND;
+            let (near, far) = self.nodes.split_at(draw.below(self.nodes.len() as u64) as usize);
+            let pairs = near.iter().flat_map(|from| far.iter().map(move |to| ([*from, *to], delay_ns)));
+            self.distances = pairs.collect();
+        }
+        self
+    }
 }
 
 /// A whole cluster costs as much as ten to twenty other seeds, so these give it about half of the processor time.
@@ -124,6 +136,8 @@ const DRILLS: u32 = 1;
 const SEARCH: u64 = 0xc0;
 /// Draw key for the density of faults.
 const DENSITY: u64 = 0xc1;
+/// Draw key for the sites of the nodes.
+const SITES: u64 = 0xc3;
 
 #[cfg(test)]
 mod tests {

@@ -5,3 +5,4 @@ pub mod marks;
 pub mod tally;
 pub mod trace;
 pub(crate) mod usage;
+pub(crate) mod waits;

@@ -42,6 +42,12 @@ pub struct Tally {
     /// The largest number of commands in one entry.
     #[serde(default)]
     pub entry_commands_max: u64,
+    /// The longest time from a client's first attempt at an operation until its reply.
+    #[serde(default)]
+    pub latency_ns_max: u64,
+    /// The longest time in which clients waited for a consensus group, and it answered none.
+    #[serde(default)]
+    pub unavailable_ns_max: u64,
     /// Runs that exceeded the fault budget.
     pub beyond_budget: u64,
     /// Runs over the fault budget that ended in a stall or with a halted node.
@@ -87,6 +93,16 @@ impl Tally {
         *self.fates.entry(Cow::Borrowed(word)).or_default() += count;
     }
 
+    /// Describes the longest waits of the clients.
+    pub(crate) fn waits_text(&self) -> String {
+        let ms = |ns: u64| ns as f64 / 1e6;
+        format!(
+            "latency up to {:.1} ms, unavailable up to {:.1} ms",
+            ms(self.latency_ns_max),
+            ms(self.unavailable_ns_max)
+        )
+    }
+
     /// Adds another run's counts.
     pub fn merge(&mut self, other: &Self) {
         self.committed += other.committed;
@@ -103,6 +119,8 @@ impl Tally {
         self.disks_lost += other.disks_lost;
         self.disk_bytes_max = self.disk_bytes_max.max(other.disk_bytes_max);
         self.entry_commands_max = self.entry_commands_max.max(other.entry_commands_max);
+        self.latency_ns_max = self.latency_ns_max.max(other.latency_ns_max);
+        self.unavailable_ns_max = self.unavailable_ns_max.max(other.unavailable_ns_max);
         self.beyond_budget += other.beyond_budget;
         self.stalled += other.stalled;
         self.starts += other.starts;

@@ -3,13 +3,14 @@
 use std::fmt;
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::types::{GroupId, NodeId};
+use chronon_core::types::{Archiving, GroupId, GroupInit, NodeId};
 
 use super::error::Located;
 use super::value::{Ns, Number, Share, Spanned, Word};
 use crate::broker::generator::KINDS;
 use crate::config::{
-    BrokerSetup, CalmTrial, Cron, GeneratorSetup, KafkaUser, NodeStep, Setup, SimZone, TimedPublish,
+    BrokerSetup, CalmTrial, Cron, GROUPS_MAX, GeneratorSetup, KafkaUser, NodeStep, Setup, SimZone,
+    TimedPublish,
 };
 use crate::time::WorldTime;
 use crate::units::show_span;
@@ -18,7 +19,7 @@ use crate::units::show_span;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct BrokerShape {
-    groups: Spanned<Vec<u32>>,
+    groups: Option<Spanned<Vec<u32>>>,
     #[serde(default)]
     tuning: u32,
     #[serde(default)]
@@ -120,10 +121,53 @@ pub(super) struct NodeChangeShape {
 }
 
 type NodeNumber = Number<1, 1000>;
+const ARCHIVE: Archiving = Archiving { chunk_bytes: 16 << 10, chunks_max: 1000 };
 /// The number of users of one kind.
 type Users = Number<0, 100>;
 
 impl BrokerShape {
+    /// Adds an `events` group and a catalog to the run, unless the table names its groups. If the file has no groups
+    /// either, they come first, so that the role `primary` means the node that fires the events.
+    pub(super) fn supply_groups(
+        &mut self,
+        world: &mut Setup,
+        come_first: bool,
+        kinds: &[&str],
+    ) -> Result<(), Located> {
+        if self.groups.is_some() {
+            return Ok(());
+        }
+        if !kinds.contains(&"catalog") {
+            return Err(Located::nowhere(
+                "[broker] needs the event database, which this application lacks".to_owned(),
+            ));
+        }
+        let first = if come_first { 1 } else { world.groups.last().map_or(1, |init| init.group.get() + 1) };
+        if first >= GROUPS_MAX {
+            let what = format!(
+                "[broker] adds two groups after the last [[group]], and no id may exceed {GROUPS_MAX}"
+            );
+            return Err(Located::nowhere(what));
+        }
+        let own =
+            [(first, "events", Some(ARCHIVE)), (first + 1, "catalog", None)].map(|(id, kind, archive)| {
+                GroupInit {
+                    group: GroupId::new(id),
+                    kind: kind.to_owned(),
+                    voters: world.nodes.clone(),
+                    archive,
+                    ..world.groups[0].clone()
+                }
+            });
+        if come_first {
+            world.groups[0].group = GroupId::new(first + 2);
+        }
+        world.groups.extend(own);
+        world.groups.order_by_key(|init| init.group);
+        self.groups = Some(Spanned::new(0..0, vec![first, first + 1]));
+        Ok(())
+    }
+
     /// Validates the table against the run's groups and length.
     pub(super) fn read(&self, world: &Setup, is_placed: bool) -> Result<BrokerSetup, Located> {
         let count = |users: Option<Users>| users.map_or(0, Users::get);
@@ -205,7 +249,8 @@ impl BrokerShape {
     }
 
     fn groups(&self, world: &Setup, is_placed: bool) -> Result<Vec<GroupId>, Located> {
-        let ids = self.groups.get_ref();
+        let groups = self.groups.as_ref().expect("`supply_groups` comes first");
+        let ids = groups.get_ref();
         let own: Vec<_> = world.groups.iter().filter(|init| ids.contains(&init.group.get())).collect();
         let catalogs = own.iter().filter(|init| init.kind == "catalog").count();
         let partitions = own.iter().filter(|init| init.kind == "events" && init.archive.is_some()).count();
@@ -221,7 +266,7 @@ impl BrokerShape {
         } else {
             return Ok(own.iter().map(|init| init.group).collect());
         };
-        Err(Located::at(self.groups.span(), format!("groups {ids:?}: {problem}")))
+        Err(Located::at(groups.span(), format!("groups {ids:?}: {problem}")))
     }
 }
 

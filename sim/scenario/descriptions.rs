@@ -10,6 +10,7 @@ pub(super) type Description = (&'static str, &'static str, &'static str, &'stati
 pub(super) const TABLES: &[(&str, &[Description])] = &[
     ("the file", FILE),
     ("[cluster]", CLUSTER),
+    ("[[link]]", LINK),
     ("[[group]]", GROUP),
     ("archive = { }", ARCHIVE),
     ("[clients]", CLIENTS),
@@ -99,7 +100,8 @@ const FILE: &[Description] = &[
     ("mixes", "count", "0", "dense histories of commands that run without a cluster at the end"),
     ("drills", "count", "0", "rounds of staged disasters that run on clusters of their own at the end"),
     ("cluster", "table", "", "nodes, disks, links, clocks and limits"),
-    ("group", "tables", "(one, of the last kind)", "the consensus groups"),
+    ("link", "tables", "(none)", "delays between nodes that are far apart"),
+    ("group", "tables", "(one: `register`, or a custom application's last kind)", "the consensus groups"),
     ("clients", "table", "(see its keys)", "the simulated clients and their request rate"),
     ("sinks", "table", "(see its keys)", "receivers of side effects; for groups of kind `post`"),
     ("operator", "table", "(no operator)", "handling of dead-lettered side effects"),
@@ -271,6 +273,12 @@ const CLUSTER: &[Description] = &[
     ("attempt", "span", "\"30s\"", "timeout of one side-effect attempt"),
 ];
 
+const LINK: &[Description] = &[
+    ("from", "[1, 2]", "", "the nodes on one side"),
+    ("to", "[1, 2]", "", "the nodes on the other side"),
+    ("delay", "span", "", "added to each message between the sides, in both directions; at most 10s"),
+];
+
 const GROUP: &[Description] = &[
     ("id", "number", "(the next one)", "the group id, from 1"),
     ("kind", "text", "", "the application; `chronon-sim list` shows the kinds as workloads"),
@@ -418,6 +426,13 @@ const EXPECT: &[Description] = &[
         "each fault must strike at least once",
     ),
     ("committed_min", "count", "1", "minimum acknowledged operations"),
+    ("latency_max", "span", "(no limit)", "maximum time from a client's first attempt until its reply"),
+    (
+        "unavailable_max",
+        "span",
+        "(no limit)",
+        "maximum time in which a group answers none of its waiting clients",
+    ),
     ("deliveries_min", "count", "0", "minimum deliveries and webhook posts to the users of brokers"),
     ("deliveries_max", "count", "(no limit)", "maximum deliveries and webhook posts to the users of brokers"),
     (
@@ -593,7 +608,12 @@ pub(super) const SHARED_KEYS: &[Description] = &[
 ];
 
 const BROKER: &[Description] = &[
-    ("groups", "[2, 3]", "", "the brokers' `catalog` group and `events` groups, which clients do not use"),
+    (
+        "groups",
+        "[2, 3]",
+        "(two that are added)",
+        "the brokers' `catalog` group and `events` groups, which clients do not use",
+    ),
     ("tuning", "number", "0", "seed of the brokers' limits, buffers and timeouts; 0 is the shipped defaults"),
     ("partitions", "count", "0", "partitions of the main topics; 0 gives each one, or one in each group"),
     ("splits", "count", "0", "calls that split partitions of the main topics"),

@@ -14,6 +14,7 @@ use crate::env::sink::Verdict;
 use crate::oracle::{EventFate, OF_THE_WORLD};
 use crate::record::marks::AnyMark;
 use crate::run::{Report, Unmet};
+use crate::units::show_span;
 
 /// The validated expectations of a scenario.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -21,6 +22,8 @@ pub(super) struct Expect {
     /// True if each fault must strike at least once.
     all_faults: bool,
     committed_min: u64,
+    latency_ns_max: Option<u64>,
+    unavailable_ns_max: Option<u64>,
     /// Bounds on the deliveries and posts to the users of brokers.
     deliveries_min: u64,
     deliveries_max: u64,
@@ -67,6 +70,8 @@ impl Expect {
         Ok(Self {
             all_faults: shape.all_faults.unwrap_or_default(),
             committed_min: shape.committed_min.unwrap_or(1),
+            latency_ns_max: shape.latency_max.map(|span| span.0),
+            unavailable_ns_max: shape.unavailable_max.map(|span| span.0),
             deliveries_min: shape.deliveries_min.unwrap_or(0),
             deliveries_max: shape.deliveries_max.unwrap_or(u64::MAX),
             view_changes_min: least,
@@ -153,6 +158,26 @@ impl Expect {
                 note(key, format!("{found} {what} where the scenario expects at most {most}"));
             }
         }
+        for (key, what, found, most) in [
+            ("latency_max", "an operation took", tally.latency_ns_max, self.latency_ns_max),
+            (
+                "unavailable_max",
+                "a group answered no client for",
+                tally.unavailable_ns_max,
+                self.unavailable_ns_max,
+            ),
+        ] {
+            if let Some(most) = most.filter(|most| found > *most) {
+                note(
+                    key,
+                    format!(
+                        "{what} {} where the scenario expects at most {}",
+                        show_span(found),
+                        show_span(most)
+                    ),
+                );
+            }
+        }
         for (verdict, least) in &self.attempts_min {
             let word = verdict.word();
             let found = tally.attempts.get(word).copied().unwrap_or_default();
@@ -213,6 +238,11 @@ impl fmt::Display for Expect {
             ("entry_commands_min", self.entry_commands_min, 0),
         ] {
             lines.extend((value != usual).then(|| format!("{key} = {value}")));
+        }
+        for (key, most) in
+            [("latency_max", self.latency_ns_max), ("unavailable_max", self.unavailable_ns_max)]
+        {
+            lines.extend(most.map(|ns| format!("{key} = \"{}\"", show_span(ns))));
         }
         lines.extend(self.stall.then(|| "stall = true".to_owned()));
         for (key, marks) in [("marks", &self.marks), ("never", &self.never)] {

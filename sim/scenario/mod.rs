@@ -40,6 +40,7 @@ mod fault_scope;
 mod fault_shape;
 pub(crate) mod files;
 mod keys;
+mod links;
 mod placement;
 mod save;
 pub(crate) mod schema;
@@ -119,6 +120,9 @@ impl Scenario {
         config.drills = file.drills.map_or(broker_mixes.min(1), Number::get);
         let cluster = file.cluster.id.map_or(config.groups[0].cluster, |id| ClusterId::new(u128::from(id)));
         config.groups = groups(&file.group, kinds, &nodes, cluster)?;
+        if let Some(broker) = &mut file.broker {
+            broker.supply_groups(&mut config, file.group.is_empty(), kinds)?;
+        }
         check_limits(&config)?;
         file.clients.apply(&mut config.clients);
         if let Some(sinks) = &file.sinks {
@@ -142,6 +146,7 @@ impl Scenario {
         check_requests_suffice(&config)?;
         let groups = config.groups.iter().map(|init| init.group).collect();
         let scope = FaultScope { nodes, groups, clients: config.client_ids(), length_ns: config.faults_ns };
+        config.distances = links::read(&file.link, &scope)?;
         scope.add_faults(&file.fault, &mut config)?;
         sort_plan(&mut config.plan);
         config.changes = changes(&file.change, &scope, &config.groups)?;
@@ -433,7 +438,9 @@ fn groups(
         groups.push(init);
     }
     if groups.is_empty() {
-        groups = quiet_run(nodes, &kinds[kinds.len().saturating_sub(1)..]).groups;
+        let usual =
+            if kinds.contains(&"register") { &["register"] } else { &kinds[kinds.len().saturating_sub(1)..] };
+        groups = quiet_run(nodes, usual).groups;
         groups.iter_mut().for_each(|group| group.cluster = cluster);
     }
     Ok(groups)

@@ -48,6 +48,7 @@ impl fmt::Display for ScenarioText<'_> {
         put(f, "mixes", config.mixes, usual.mixes, plain)?;
         put(f, "drills", config.drills, usual.drills, plain)?;
         write_cluster(f, config, &usual)?;
+        super::links::write(f, &config.distances)?;
         write_groups(f, config, &usual)?;
         write_clients(f, config, &usual)?;
         write_sinks(f, config.sinks, usual.sinks)?;

@@ -8,6 +8,7 @@ use super::brokers::BrokerShape;
 use super::changes::ChangeShape;
 use super::error::Located;
 use super::fault_shape::FaultShape;
+use super::links::DistanceShape;
 use super::placement::PlacementShape;
 use super::value::{
     CommandBytes, Count, Credits, Drift, EventsAtOnce, NodesShape, Ns, Number, PayloadBytes, Share, Spanned,
@@ -36,6 +37,8 @@ pub(super) struct File {
     pub(super) mixes: Option<Number<0, 10_000>>,
     pub(super) drills: Option<Number<0, 10_000>>,
     pub(super) cluster: ClusterShape,
+    #[serde(default)]
+    pub(super) link: Vec<DistanceShape>,
     #[serde(default)]
     pub(super) group: Vec<GroupShape>,
     #[serde(default)]
@@ -259,6 +262,8 @@ pub(super) struct AsksShape {
 pub(super) struct ExpectShape {
     pub(super) all_faults: Option<bool>,
     pub(super) committed_min: Option<u64>,
+    pub(super) latency_max: Option<Ns>,
+    pub(super) unavailable_max: Option<Ns>,
     pub(super) deliveries_min: Option<u64>,
     pub(super) deliveries_max: Option<u64>,
     pub(super) view_changes_min: Option<u64>,

@@ -66,6 +66,7 @@ impl Setup {
             init.voters.retain(|voter| *voter != node);
         }
         smaller.changes.retain(|change| !change.what.concerns(node));
+        smaller.distances.retain(|pair, _| !pair.contains(&node));
         smaller.keep_ends(&|end| end != Endpoint::Node(node));
         let empty: Vec<GroupId> =
             smaller.groups.iter().filter(|init| init.voters.is_empty()).map(|init| init.group).collect();

@@ -105,13 +105,16 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let process = session.process();
         let init = &self.config.groups[session.group];
         let group = init.group;
+        let waits = &mut self.waits[session.group];
         for note in self.notes.drain(..) {
             let seen = match &note {
                 Note::Invoke { operation, command } => {
+                    waits.begin(*operation, self.now);
                     Observed::Invoke { operation: *operation, process, group, command }
                 }
                 Note::Return { operation, command, answer } => {
                     self.tally.committed += 1;
+                    waits.answer(*operation, self.now);
                     if let Answer::Committed { outcome, .. } = answer
                         && let Err(what) = self.workload.answered(init, command.body.as_slice(), outcome)
                     {
@@ -125,6 +128,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 }
                 Note::Abandoned { operation } => {
                     self.tally.abandoned += 1;
+                    waits.abandon(*operation, self.now);
                     Observed::Abandoned { operation: *operation, process }
                 }
             };

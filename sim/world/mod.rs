@@ -71,6 +71,7 @@ use crate::record::chronicle::Chronicle;
 use crate::record::marks::MarkCounts;
 use crate::record::tally::Tally;
 use crate::record::trace::{Entity, Trace};
+use crate::record::waits::Waits;
 use crate::time::{MILLISECOND, WorldTime};
 use crate::words::Words;
 use crate::workload::Workload;
@@ -96,6 +97,8 @@ pub struct World<A: ChrApplication, W> {
     /// The disk operations that `LoansHold` has checked.
     loan_checks: u64,
     inspections: u64,
+    /// For each group of the configuration.
+    waits: Vec<Waits>,
     /// The checks of the mixes and drills.
     checks_alone: Counts,
     scrub_checks: u64,
@@ -265,7 +268,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let randomness = Randomness::new(config.seed, 0);
         let nodes = config.nodes.last().map_or(0, |node| node.get() as usize);
         let clients = config.asking.last().map_or(0, |asks| asks.client as usize);
-        let net = SimNet::new(nodes, clients, config.net, randomness);
+        let net = SimNet::new(nodes, clients, config.net, randomness).with_distances(&config.distances);
         let sinks = Sinks::new(config.sinks, config.habits.long_reply_ppm, randomness);
         let groups = config.groups.len();
         let words = Words::new(W::describe, &config.groups);
@@ -296,6 +299,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             steps_now: 0,
             loan_checks: 0,
             inspections: 0,
+            waits: vec![Waits::default(); groups],
             checks_alone: Counts::default(),
             scrub_checks: 0,
             scrubbing_ns: 0,
@@ -427,6 +431,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let (lost, duplicated) = self.net.losses_and_duplicates();
         let mut tally = Tally { lost, duplicated, echoed: self.echoes.count(), ..self.tally.clone() };
         self.oracles.tally(&mut tally);
+        self.waits.iter().for_each(|waits| waits.tally(self.now, &mut tally));
         tally
     }
 

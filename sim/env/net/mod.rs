@@ -4,7 +4,9 @@
 
 mod raft;
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use chronon_core::consensus::{GroupMessage, VsrMessage};
 use chronon_core::node::{PeerMessage, Reply, Request};
@@ -316,7 +318,11 @@ pub struct SimNet {
     /// The highest node id. Clients are indexed after the nodes.
     nodes: usize,
     rules: Vec<NamedRule>,
+    distances: Arc<Distances>,
 }
+
+/// The time that is added to each message between two nodes, in either direction. The lower id comes first.
+pub(crate) type Distances = BTreeMap<[NodeId; 2], u64>;
 
 /// A drop rule, with its id and the only kind of Raft message that it matches.
 type NamedRule = (u64, Option<RaftKind>, DropRule);
@@ -327,7 +333,21 @@ impl SimNet {
     pub fn new(nodes: usize, clients: usize, model: NetModel, randomness: Randomness) -> Self {
         let clients = (1..=clients as u32).map(|client| Endpoint::Client(client).word());
         let ends: Vec<u64> = (1..=nodes as u64).chain(clients).collect();
-        Self { links: Network::new(&ends, model, randomness), nodes, rules: Vec::new() }
+        Self {
+            links: Network::new(&ends, model, randomness),
+            nodes,
+            rules: Vec::new(),
+            distances: Arc::default(),
+        }
+    }
+
+    pub(crate) fn with_distances(self, distances: &Distances) -> Self {
+        Self { distances: Arc::new(distances.clone()), ..self }
+    }
+
+    pub(crate) fn distance_ns(&self, from: Endpoint, to: Endpoint) -> u64 {
+        let (Endpoint::Node(from), Endpoint::Node(to)) = (from, to) else { return 0 };
+        self.distances.get(&[from.min(to), from.max(to)]).copied().unwrap_or(0)
     }
 
     /// Takes all further draws from `randomness`. Each link keeps its typical delay.
@@ -351,9 +371,11 @@ impl SimNet {
             family: label.raft.map(|kind| kind as u64),
             words: [kind as u64, group.into(), view, op],
         };
-        self.links.fate(now, self.index(from), self.index(to), identity, |attempt| {
+        let fate = self.links.fate(now, self.index(from), self.index(to), identity, |attempt| {
             Self::dropped_by_rule(&mut self.rules, from, to, label, attempt)
-        })
+        });
+        let distance_ns = self.distance_ns(from, to);
+        Fate { arrivals: fate.arrivals.map(|arrival| Some(arrival?.after(distance_ns))), ..fate }
     }
 
     /// Returns true if the link is cut.

@@ -1,5 +1,6 @@
 //! Tests of parsing, validating, saving and judging scenarios.
 
+mod questions;
 mod roles;
 
 use chronon_core::collections::sorted::Order as _;

@@ -191,6 +191,7 @@ pub(super) fn resets(config: &Setup) -> Vec<Reset> {
         |config| with(config, |own, _| own.net.loss_ppm = 0),
         |config| with(config, |own, _| own.net.duplicate_ppm = 0),
         |config| with(config, |own, usual| own.net.delay_ns = usual.net.delay_ns),
+        |config| with(config, |own, _| own.distances.clear()),
         |config| with(config, |own, usual| own.sinks = usual.sinks),
         |config| with(config, |own, usual| own.operator = usual.operator),
         |config| with(config, |own, usual| own.events = usual.events),

@@ -91,6 +91,11 @@ impl Summary {
         self.tally.spared.values().sum()
     }
 
+    /// Describes the longest waits of the clients in any run.
+    pub(crate) fn waits_text(&self) -> String {
+        self.tally.waits_text()
+    }
+
     /// Returns the total simulated time in seconds.
     pub fn simulated_secs(&self) -> f64 {
         self.simulated_sum_ns as f64 / 1e9
@@ -155,6 +160,8 @@ impl Summary {
             "groups": spread(&self.groups, 1.0),
             "nodes": spread(&self.nodes, 1.0),
             "view_changes": self.tally.view_changes,
+            "latency_ns_max": self.tally.latency_ns_max,
+            "unavailable_ns_max": self.tally.unavailable_ns_max,
             "crashes": self.tally.crashes,
             "faults": &self.tally.faults,
             "spared": &self.tally.spared,

@@ -39,7 +39,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             let to = self.nodes[peer];
             if !self.net.is_cut(Endpoint::Node(node), Endpoint::Node(to)) {
                 let mut draw = self.connection_draw([node.get(), to.get()]);
-                self.put_close(closed_at.after(draw.between(0, 4 * delay_ns)), index, peer);
+                let distance_ns = self.net.distance_ns(Endpoint::Node(node), Endpoint::Node(to));
+                self.put_close(closed_at.after(distance_ns + draw.between(0, 4 * delay_ns)), index, peer);
             }
         }
     }
