@@ -100,11 +100,11 @@ fn seeds_vary_every_setting() {
 const APART: &[(Feature, Feature, &str)] = &[];
 
 #[test]
-fn every_pair_of_features_meets_in_150_whole_clusters() {
-    let all: Vec<Setup> = setups_of(Search::Cluster, 150).collect();
+fn every_pair_of_features_meets_in_300_seeds() {
+    let all: Vec<Setup> = setups(300).collect();
     for first in Feature::all() {
         let with_first: Vec<&Setup> = all.iter().filter(|setup| setup.has(first)).collect();
-        assert!(with_first.len() >= 25, "only {} seeds have {first}", with_first.len());
+        assert!(with_first.len() >= 50, "only {} seeds have {first}", with_first.len());
         for second in Feature::all().filter(|second| first < *second) {
             let meetings = with_first.iter().filter(|setup| setup.has(second)).count();
             match APART.iter().find(|(left, right, _)| (*left, *right) == (first, second)) {

@@ -24,10 +24,11 @@ fn unmet_keys(report: Report) -> Vec<String> {
 
 #[test]
 fn a_commit_takes_a_round_trip_to_the_nearest_quorum() {
+    // Node 2 is the first primary.
     let expect = "expect = { latency_max = '70ms' }";
     let far_backup = run(&format!("link = [{{ from = [3], to = [1, 2], delay = '40ms' }}]\n{expect}"));
     assert_eq!(far_backup.cause, None);
-    let far_primary = run(&format!("link = [{{ from = [1], to = [2, 3], delay = '40ms' }}]\n{expect}"));
+    let far_primary = run(&format!("link = [{{ from = [2], to = [1, 3], delay = '40ms' }}]\n{expect}"));
     assert!(far_primary.tally.latency_ns_max >= 80 * MILLISECOND);
     assert_eq!(unmet_keys(far_primary), ["latency_max"]);
 }

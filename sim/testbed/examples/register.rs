@@ -34,8 +34,7 @@ impl Process for Register {
 
     fn start(boot: &Boot) -> Self {
         let version = [0, 8].map(|at| u64::from_le_bytes(boot.read(at, 8).try_into().expect("8 bytes")));
-        let quorum = boot.nodes.len() / 2 + 1;
-        let no_sync = boot.has("no-sync");
+        let (quorum, no_sync) = (boot.nodes.len() / 2 + 1, boot.has("no-sync"));
         Self { quorum, no_sync, version, ..Self::default() }
     }
 
@@ -52,8 +51,7 @@ impl Process for Register {
                 if heard.len() < self.quorum {
                     return;
                 }
-                let write = *write;
-                let newest = heard.values().copied().max().unwrap_or(version);
+                let (write, newest) = (*write, heard.values().copied().max().unwrap_or(version));
                 self.querying.remove(&id);
                 let version = write.map_or(newest, |value| [newest[0] + 1, value]);
                 let reply = if version[0] == 0 { Value::Null } else { Value::Int(version[1] as i64) };
