@@ -22,6 +22,7 @@ use crate::events::partition::Partition;
 use crate::events::partition::jobs::SCANNED_MAX;
 use crate::events::partition::retention::EVENTS_AT_ONCE;
 use crate::events::{ALARMS_MAX, BATCH_MAX, EventsState};
+use crate::model::Feature;
 use chronon_core::kernel::runs::Needs;
 use chronon_core::types::{Timestamp, u64_of, usize_of};
 
@@ -156,7 +157,8 @@ impl<'a> BacklogUses<'a> {
             partition.declare_whole_walks(effect, needs);
             let retention = partition.retention_windows(effect, retention_ahead, now);
             // An event that retention expires frees a credit or is passed over, too.
-            let may_expire = retention.iter().any(|window| window.stage == Stage::Unended);
+            let may_expire = retention.iter().any(|window| window.stage == Stage::Unended)
+                || partition.may_end_deliveries_in_memory(now);
             let finished = effect.finished + effect.removed + if may_expire { retention_ahead } else { 0 };
             let of_groups = partition.group_windows(effect, finished, needs);
             windows.extend(retention.into_iter().chain(of_groups).map(|window| (partition, window)));
@@ -396,6 +398,14 @@ impl Partition {
             }
         };
         Stage::ALL.into_iter().filter(may_reach).map(|stage| Window { stage, from: 0, count }).collect()
+    }
+
+    /// Returns true if retention may free credits without any event on disk. Schema 3 admits nothing for those credits,
+    /// and its replicas must agree on the entry that grants.
+    fn may_end_deliveries_in_memory(&self, now: Timestamp) -> bool {
+        self.schema.has(Feature::SafeDefaults)
+            && (self.config.expires_unsettled || self.has_share_group())
+            && self.expiring_count(&self.retention_bounds(now), self.bytes_after_an_entry(), 1) > 0
     }
 
     /// Returns about as many events as retention may end, which can then displace older ones.
