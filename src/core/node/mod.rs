@@ -406,6 +406,10 @@ impl<A: ChrApplication, M: Marks> Node<A, M> {
         if let (Ok(Some(EngineEvent::Durable(_))), Some(started)) = (&event, flush_started) {
             self.pacer.completed(self.now.monotonic, started);
         }
+        // The end of a failed write may have released reads that waited for it.
+        if event.is_err() {
+            self.disk_ops.clear();
+        }
         self.emit_disk_ops(effects);
         match event {
             Ok(Some(EngineEvent::Written)) => return,
