@@ -82,6 +82,8 @@ def check_logs(cluster: Cluster, part: str, end: int) -> None:
     with consumer(cluster, f"{part}-readers") as reader:
         [committed] = reader.committed([TopicPartition(log, 0)], WAIT_SECONDS_MAX)
         expect("the committed offset", (committed.offset, committed.metadata), (2, "a note"))
+        # The open transaction has timed out, and holds back the end until the coordinator has aborted it.
+        wait_until("the log is stable", lambda: reader.get_watermark_offsets(committed, WAIT_SECONDS_MAX)[1] >= end)
         expect(f"the bounds of {log}", reader.get_watermark_offsets(committed, WAIT_SECONDS_MAX), (1, end))
     cluster.ask("schedule", "run-now", log, "later")
     records = read(cluster, log, 5)
