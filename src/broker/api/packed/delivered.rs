@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 
 use chronon_core::codec::wire::error::EncodeError;
 use chronon_core::codec::wire::{Encode, Encoder, Writer as _};
+use chronon_core::types::Nanos;
 use chronon_db::events::{EventData, EventRef, OptionalFields, PackedEvent};
 
 use crate::trace_context::Traced;
@@ -50,6 +51,11 @@ impl DeliveredEvent {
     #[inline]
     pub(crate) fn optional_fields(&self) -> Option<&OptionalFields> {
         if self.packed().is_some() { None } else { self.fields.as_deref() }
+    }
+
+    #[inline]
+    pub(crate) fn timeout(&self) -> Option<Nanos> {
+        self.optional_fields()?.job.as_ref()?.timeout
     }
 
     #[inline]

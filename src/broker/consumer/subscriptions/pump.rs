@@ -192,8 +192,7 @@ impl Subscriptions {
             if deliveries.is_empty() {
                 deliveries.reserve(window.free_slots().min(feed.grants.len() + 1));
             }
-            let term =
-                term_of(&grant, event.job().and_then(|job| job.timeout), duration(options.ack_timeout));
+            let term = term_of(&grant, event.timeout(), duration(options.ack_timeout));
             let delivery = grant.delivery;
             feed.shown = delivery.grant;
             window.enter((partition.id, delivery.grant), grant.received, Some(delivery.until));

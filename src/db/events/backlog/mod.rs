@@ -216,22 +216,28 @@ impl Backlog {
     }
 
     /// Counts one group's settlement. The event ends once the count reaches the result of
-    /// `holders`. Returns true if it has ended just now.
+    /// `holders`. Returns its record if it has ended just now.
     ///
     /// # Panics
     /// If the event is no longer retained, which means that a group settled it twice.
-    pub(in crate::events) fn settle(&mut self, seq: u64, holders: impl Fn(u64, &Ready) -> u32) -> bool {
-        let ends = self.events.update_settlement(seq, |ready| {
+    pub(in crate::events) fn settle(
+        &mut self,
+        seq: u64,
+        holders: impl Fn(u64, &Ready) -> u32,
+    ) -> Option<Record> {
+        let ending = self.events.update_settlement(seq, |ready| {
             let groups = holders(seq, ready);
             ready.settled_by += 1;
-            ready.ends_with(groups)
+            ready.ends_with(groups).then_some(ready.record)
         });
-        let Some(ends) = ends else { panic!("event {seq} of the ready sequence was settled by all before") };
-        if ends {
+        let Some(record) = ending else {
+            panic!("event {seq} of the ready sequence was settled by all before")
+        };
+        if record.is_some() {
             let is_new = self.ended.insert(seq);
             assert!(is_new, "event {seq} ends once");
         }
-        ends
+        record
     }
 
     /// Marks an event as ended if `groups` groups have settled it. Returns true if it has ended just now.

@@ -75,7 +75,7 @@ impl Partition {
     }
 
     #[inline]
-    fn begin_window(&mut self, record: &Record, now: Timestamp) {
+    pub(super) fn begin_window(&mut self, record: &Record, now: Timestamp) {
         if self.counts_from_end() {
             self.ids.delay_window(record.name, record.offset, now);
         }

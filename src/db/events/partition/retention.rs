@@ -178,8 +178,10 @@ impl Partition {
     /// Records that a consumer group has finished with an event.
     pub(in crate::events) fn settled(&mut self, ended: &Ended, now: Timestamp) {
         let groups = &self.groups;
-        if self.backlog.settle(ended.seq(), |seq, ready| groups_that_hold(groups, seq, ready)) {
-            self.note_end(ended.seq(), now);
+        if let Some(record) =
+            self.backlog.settle(ended.seq(), |seq, ready| groups_that_hold(groups, seq, ready))
+        {
+            self.begin_window(&record, now);
         }
     }
 
