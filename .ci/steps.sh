@@ -17,7 +17,7 @@ readonly SUITE_SECONDS_MAX=1500
 # The long form of a suite also shares the cores with the other long steps.
 readonly FULL_SUITE_SECONDS_MAX=3600
 # Short seeds of whole clusters that have every feature between them. A unit test of the simulator checks that.
-readonly SMOKE_SEEDS=(3 4 6 11 17 40 61)
+readonly SMOKE_SEEDS=(9 20 22 33)
 
 # Every cargo command resolves the same features, so that each crate is compiled once. For that it
 # must also name a test or an example, because dev-dependencies add features.
