@@ -91,7 +91,7 @@ step_clippy() {
 
 step_rustdoc() {
   if is_selected build; then
-    RUSTDOC=$PWD/.ci/document cargo test -q --doc "${PRODUCT[@]}"
+    RUSTDOC=$PWD/.ci/document cargo test -q --doc --no-fail-fast "${PRODUCT[@]}"
   else
     use_clippy
     RUSTDOCFLAGS='-D warnings' cargo doc -q --no-deps "${WORKSPACE[@]}" --lib --example wallet

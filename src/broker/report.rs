@@ -138,7 +138,7 @@ pub struct GroupSurvey {
     pub group: GroupId,
     /// The time of the group's next timer.
     pub next_alarm: Option<Timestamp>,
-    /// The partitions, by their names in the group. [`topic_of`](crate::api::topic_of) gives the topic.
+    /// The partitions, by their names in the group.
     pub partitions: Arc<Vec<(PartitionName, PartitionView)>>,
     /// The message ids that each partition has forgotten within their window, if any.
     pub forgotten_ids: Arc<Vec<(PartitionName, u64)>>,

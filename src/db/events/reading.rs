@@ -21,7 +21,7 @@ use crate::model::PartitionName;
 use chronon_core::types::{Op, u64_of};
 
 impl EventsState {
-    /// Like [`EventsQuery::Kept`], with the records of open transactions. Returns `None` if the topic has none.
+    /// Like `EventsQuery::Kept`, with the records of open transactions. Returns `None` if the topic has none.
     pub fn kept_with_uncommitted(
         &self,
         topic: &PartitionName,

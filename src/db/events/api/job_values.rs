@@ -85,7 +85,7 @@ pub struct AttemptDetail {
     pub trace: String,
 }
 
-/// Notices of one partition. For [`EventsQuery::Notices`], those of one failure topic are adjacent.
+/// Notices of one partition. For `EventsQuery::Notices`, those of one failure topic are adjacent.
 #[derive(Clone, Debug, Eq, PartialEq, Encode, Decode)]
 #[bincode(crate = "chronon_core::codec::wire")]
 pub struct NoticePage {

@@ -219,7 +219,7 @@ pub struct Held {
     pub ended: bool,
 }
 
-/// The cursor of [`EventsQuery::Held`]: the partition number and the holder that were examined
+/// The cursor of `EventsQuery::Held`: the partition number and the holder that were examined
 /// last.
 pub type HeldPlace = (u32, Holder);
 
