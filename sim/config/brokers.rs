@@ -18,6 +18,8 @@ pub struct BrokerSetup {
     pub groups: Vec<GroupId>,
     /// The placement of these groups. Without it, every node holds each of them.
     pub placement: Option<PlacementSetup>,
+    /// True to take the nodes on trust, so that only the brokers' oracles run.
+    pub has_ideal_log: bool,
     /// The seed of the brokers' limits, buffers and timeouts, and of the options of topics and
     /// consumers. Zero gives the brokers their shipped defaults.
     pub tuning: u32,
@@ -125,6 +127,7 @@ impl BrokerSetup {
         let mut setup = Self {
             placement: None,
             groups,
+            has_ideal_log: false,
             partitions: 0,
             splits: 0,
             tuning: if draw.below(5) == 0 { 0 } else { draw.between(1, 999_999) as u32 },

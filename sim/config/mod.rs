@@ -218,6 +218,10 @@ impl Setup {
         self.plan[..index].iter().filter(|fault| fault.what.is_staged() == is_staged).count()
     }
 
+    pub(crate) fn has_ideal_log(&self) -> bool {
+        self.broker.as_ref().is_some_and(|broker| broker.has_ideal_log)
+    }
+
     /// Returns the placement of the brokers' groups, if the run has one.
     pub(crate) fn placement(&self) -> Option<&PlacementSetup> {
         self.broker.as_ref()?.placement.as_ref()

@@ -3,14 +3,14 @@
 
 use std::fmt;
 
-use chronon_core::types::{GroupInit, NodeId};
+use chronon_core::types::{GroupInit, Nanos, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::features::Feature;
+use super::features::{Feature, Features};
 use super::shaping::forced_by_range;
-use super::{Asks, BEYOND_BUDGET, Setup};
+use super::{Asks, BEYOND_BUDGET, BrokerSetup, Setup};
 use crate::random::{Purpose, Randomness};
-use crate::time::{MILLISECOND, WorldTime};
+use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 /// The kind of run that a seed draws.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Deserialize, Serialize, clap::ValueEnum)]
@@ -20,6 +20,8 @@ pub(crate) enum Search {
     StateMachines,
     /// Consensus and storage under dense faults, without brokers.
     Consensus,
+    /// Brokers and their users over a log that never fails.
+    Brokers,
     /// Staged disasters, such as a lost majority, on small clusters.
     Drills,
     /// Whole clusters, with brokers and their users.
@@ -76,16 +78,17 @@ impl Setup {
     /// Completes the base of a seed for its search, except for its protocols.
     pub(crate) fn with_search(self, focus: Focus) -> Self {
         match focus.search_of(self.seed) {
-            Search::StateMachines => Self { mixes: MIXES, ..self.without_cluster() },
+            Search::StateMachines => Self { mixes: MIXES, ..self.on_idle_nodes(1) },
             Search::Consensus => Self::drawn(self.with_dense_faults().with_sites()),
-            Search::Drills => Self { drills: DRILLS, ..self.without_cluster() },
+            Search::Brokers => self.with_ideal_log(),
+            Search::Drills => Self { drills: DRILLS, ..self.on_idle_nodes(1) },
             Search::Cluster => self.with_features(focus.profile),
         }
     }
 
     /// Returns the smallest run that commits anything. Mixes and drills follow it, so every command works on them.
-    fn without_cluster(self) -> Self {
-        let nodes = vec![NodeId::new(1)];
+    fn on_idle_nodes(self, count: u64) -> Self {
+        let nodes: Vec<_> = (1..=count).map(NodeId::new).collect();
         let group = GroupInit {
             kind: "register".to_owned(),
             voters: nodes.clone(),
@@ -102,6 +105,21 @@ impl Setup {
             operations_min: 1,
             ..Self::default()
         }
+    }
+
+    /// Returns brokers whose nodes have no faults. The brokers still restart, and their requests are still lost or late.
+    fn with_ideal_log(self) -> Self {
+        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[IDEAL_LOG]);
+        // A second broker can race with the first. Further ones only add to the cost.
+        let mut run = self.on_idle_nodes(*draw.pick(&[1, 1, 2]));
+        run.clients.think_ns = 10 * SECOND;
+        run.engine.scrub_every = Nanos::from_secs(3600);
+        run.faults_ns = draw.between(6, 12) * SECOND;
+        // The features that need several nodes are about their failures.
+        let features = Features::draw(&mut draw, &[], 1);
+        run.broker = Some(BrokerSetup { has_ideal_log: true, ..BrokerSetup::draw(&mut run, &features) });
+        run.draw_users(&features);
+        run
     }
 
     /// Moves the faults of most seeds closer together. The other seeds leave more time for view changes and repairs.
@@ -128,8 +146,13 @@ impl Setup {
 }
 
 /// A whole cluster costs as much as ten to twenty other seeds, so these give it about half of the processor time.
-const SEEDS_IN_A_BLOCK: [(Search, usize); 4] =
-    [(Search::StateMachines, 6), (Search::Consensus, 12), (Search::Drills, 5), (Search::Cluster, 2)];
+const SEEDS_IN_A_BLOCK: [(Search, usize); 5] = [
+    (Search::StateMachines, 6),
+    (Search::Consensus, 10),
+    (Search::Brokers, 4),
+    (Search::Drills, 4),
+    (Search::Cluster, 1),
+];
 const MIXES: u32 = 4;
 const DRILLS: u32 = 1;
 /// Draw key for the order of the searches in a block.
@@ -138,6 +161,8 @@ const SEARCH: u64 = 0xc0;
 const DENSITY: u64 = 0xc1;
 /// Draw key for the sites of the nodes.
 const SITES: u64 = 0xc3;
+/// Draw key for the brokers over an ideal log.
+const IDEAL_LOG: u64 = 0xc4;
 
 #[cfg(test)]
 mod tests {

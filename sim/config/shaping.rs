@@ -82,11 +82,7 @@ impl Setup {
             run.draw_node_changes();
         }
         run.draw_enrolments();
-        run.draw_edge_events();
-        run.draw_generator(&features);
-        run.draw_calm();
-        run.add_steady_period();
-        run.dismiss_scripted_users();
+        run.draw_users(&features);
         if forced.contains(&Feature::Runs) {
             run.draw_hot_rows(true);
         }
@@ -97,6 +93,14 @@ impl Setup {
             run.drop_trials_of_size();
         }
         run
+    }
+
+    pub(super) fn draw_users(&mut self, features: &Features) {
+        self.draw_edge_events();
+        self.draw_generator(features);
+        self.draw_calm();
+        self.add_steady_period();
+        self.dismiss_scripted_users();
     }
 
     /// Adds the nodes that the forced features and the seed's range need.

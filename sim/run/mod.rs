@@ -342,7 +342,12 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
     /// # Errors
     /// [`FormatError`] if the cluster's configuration is invalid.
     pub(crate) fn new_world(&self, config: Setup, lines: bool) -> Result<World<A, W>, FormatError> {
-        World::of_run(config, self.application.clone(), self.workload.clone(), (self.oracles)(), lines)
+        let oracles = self.oracles_for(&config);
+        World::of_run(config, self.application.clone(), self.workload.clone(), oracles, lines)
+    }
+
+    fn oracles_for(&self, config: &Setup) -> Vec<Box<dyn Oracle>> {
+        if config.has_ideal_log() { Vec::new() } else { (self.oracles)() }
     }
 
     /// Runs `config` to its end, and passes each trace line to `tell`, if given.
@@ -399,7 +404,7 @@ impl<A: ChrApplication, W: Workload<A>> Simulation<A, W> {
         let seed = config.seed;
         let nodes = config.nodes.len() as u32;
         let groups = config.groups.len();
-        let oracles = (self.oracles)().into_iter().chain(watchers).collect();
+        let oracles = self.oracles_for(&config).into_iter().chain(watchers).collect();
         let application = self.application.clone();
         let workload = self.workload.clone();
         let mut made = None;

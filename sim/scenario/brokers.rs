@@ -21,6 +21,8 @@ use crate::units::show_span;
 pub(super) struct BrokerShape {
     groups: Option<Spanned<Vec<u32>>>,
     #[serde(default)]
+    ideal_log: bool,
+    #[serde(default)]
     tuning: u32,
     #[serde(default)]
     tight_limits: bool,
@@ -192,6 +194,7 @@ impl BrokerShape {
         let setup = BrokerSetup {
             placement: None,
             groups: self.groups(world, is_placed)?,
+            has_ideal_log: self.ideal_log,
             tuning: self.tuning,
             tight_limits: self.tight_limits,
             history: self.history,
@@ -227,6 +230,9 @@ impl BrokerShape {
             generator: self.generator.as_ref().map(GeneratorShape::read).transpose()?,
             calm: self.calm.iter().map(|trial| trial.0).collect(),
         };
+        if setup.has_ideal_log && (is_placed || !setup.node_changes.is_empty()) {
+            return Err(Located::nowhere("with `ideal_log`, the nodes cannot change; remove it".to_owned()));
+        }
         if setup.remove_node && !setup.removes_one_of(world.nodes.len()) {
             return Err(Located::nowhere("`remove_node` needs a cluster of three or more nodes".to_owned()));
         }
@@ -354,6 +360,7 @@ pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Res
         writeln!(f, "{key} = {number}")?;
     }
     let flags = [
+        ("ideal_log", setup.has_ideal_log),
         ("tight_limits", setup.tight_limits),
         ("history", setup.history),
         ("filter", filter),

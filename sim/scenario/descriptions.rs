@@ -658,6 +658,7 @@ const BROKER: &[Description] = &[
     ("schema_3_at", "span", "(none)", "has no effect; all groups begin at schema 3"),
     ("slow_replies", "share", "0.0", "fraction of the replies to brokers that a node holds back"),
     ("history", "bool", "false", "moves settled events to an object store, which fails at times"),
+    ("ideal_log", "bool", "false", "checks only the brokers, which is faster; the file then has no [[fault]]"),
     ("tight_limits", "bool", "false", "gives some restarted brokers limits of 1 to 3 under faults"),
     ("access", "bool", "false", "enables access control, and adds tenants whose tokens come and go"),
     ("customer", "bool", "false", "adds a user of scheduled webhooks, schedule options and a pattern"),

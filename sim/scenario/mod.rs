@@ -148,6 +148,12 @@ impl Scenario {
         let scope = FaultScope { nodes, groups, clients: config.client_ids(), length_ns: config.faults_ns };
         config.distances = links::read(&file.link, &scope)?;
         scope.add_faults(&file.fault, &mut config)?;
+        if let Some(fault) = file.fault.first()
+            && config.has_ideal_log()
+        {
+            let what = "with `ideal_log`, nothing checks the nodes under this fault; remove one of the two";
+            return Err(Located::at(fault.span(), what.to_owned()));
+        }
         sort_plan(&mut config.plan);
         config.changes = changes(&file.change, &scope, &config.groups)?;
         file.placement.iter().try_for_each(|placement| placement.apply(&scope, &mut config))?;

@@ -32,6 +32,7 @@ use chronon_core::types::{
     Entry, EntryKind, GroupId, GroupInit, Hash, Membership, NoMarks, NodeId, Op, TimeReset, Timestamp,
 };
 
+use crate::config::Setup;
 use crate::oracle::slices::saved;
 use crate::oracle::with_runs::WithRuns;
 use crate::oracle::{Counts, Violation};
@@ -72,6 +73,8 @@ struct DoubleApply<A: ChrApplication> {
     application: A,
     invariant: Option<StateCheck<A::State>>,
     words: Words,
+    /// True to apply each event only once.
+    is_trusted: bool,
 }
 
 #[derive(Clone)]
@@ -120,12 +123,12 @@ impl<A: ChrApplication> Execution<A> {
         invariant: Option<StateCheck<A::State>>,
         words: Words,
         init: &GroupInit,
-        has_little_memory: bool,
+        setup: &Setup,
     ) -> Self {
-        let with_runs =
-            (has_little_memory && init.archive.is_some()).then(|| WithRuns::new(application.clone(), init));
-        let executor =
-            Executor::new(DoubleApply { application, invariant, words }, init.clone()).guarded(GUARD);
+        let has_runs = setup.hot_rows.is_some() && init.archive.is_some();
+        let with_runs = has_runs.then(|| WithRuns::new(application.clone(), init));
+        let application = DoubleApply { application, invariant, words, is_trusted: setup.has_ideal_log() };
+        let executor = Executor::new(application, init.clone()).guarded(GUARD);
         let digests = vec![executor.digest()];
         let ordered = SortedSet::new();
         let halts = SortedSet::new();
@@ -554,6 +557,9 @@ impl<A: ChrApplication> ChrApplication for DoubleApply<A> {
         ctx: &mut ApplyContext<'_>,
     ) -> Result<Bytes, A::Error> {
         let Self { application, .. } = self;
+        if self.is_trusted {
+            return application.apply(one, event, ctx);
+        }
         let index = ctx.index();
         let mut again = ctx.afresh();
         let compares = found.rests == 0;

@@ -37,7 +37,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 self.workload.invariant(&init),
                 words,
                 &init,
-                self.config.hot_rows.is_some(),
+                &self.config,
             ));
             self.memberships.push(Memberships::new(&init));
             self.operators.push(false);

@@ -274,15 +274,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let words = Words::new(W::describe, &config.groups);
         let trace = Trace::new(&config.nodes, &config.client_ids(), lines).with_words(words.clone());
         let tally = Tally { beyond_budget: u64::from(config.beyond_budget), ..Tally::default() };
-        let execution = |init| {
-            Execution::new(
-                application.clone(),
-                workload.invariant(init),
-                words.clone(),
-                init,
-                config.hot_rows.is_some(),
-            )
-        };
+        let execution =
+            |init| Execution::new(application.clone(), workload.invariant(init), words.clone(), init, &config);
         let executions = config.groups.iter().map(execution).collect();
         let memberships = config.groups.iter().map(Memberships::new).collect();
         let brokers = config.broker.as_ref().map(|setup| Brokers::new(setup, &config.groups, &config.nodes));
@@ -491,7 +484,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             self.format(index)?;
             let start = self.randomness.draw(Purpose::Config, node.get(), &[]).below(50 * MILLISECOND);
             self.agenda.put(WorldTime::from_nanos(start), Item::Start { machine: index });
-            self.agenda.put(WorldTime::from_nanos(start), Item::LookUp { machine: index });
+            if !config.has_ideal_log() {
+                self.agenda.put(WorldTime::from_nanos(start), Item::LookUp { machine: index });
+            }
         }
         for asks in &config.asking {
             let Asks { client, group } = *asks;

@@ -97,7 +97,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Delivers `input` to the running process, if any. A paused process receives it when it
     /// resumes.
     pub(super) fn step_node(&mut self, index: usize, input: NodeInput) {
-        let is_steady = self.is_steady();
+        let is_taped = self.is_steady() && !self.config.has_ideal_log();
         let machine = &mut self.machines[index];
         let node = machine.node;
         let boot = machine.boot;
@@ -114,7 +114,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let concerned = machine::concerned(&input);
         let found_no_space = matches!(&input, NodeInput::Disk(done) if done.outcome == DiskOutcome::Full);
         let mut effects = std::mem::take(&mut self.effects);
-        let (now, input) = if is_steady { taped_for_node(now, &input) } else { (now, input) };
+        let (now, input) = if is_taped { taped_for_node(now, &input) } else { (now, input) };
         process.node.handle(now, input, &mut effects);
         let entered = process.entered_epochs(concerned);
         self.steps += 1;

@@ -488,6 +488,8 @@ fn must_pass(request: &Request, refusal: &Refused) -> bool {
     match request {
         // These may name a node that never answers.
         R::TransferLeader(_) | R::ChangeNodes(_) | R::ChangePlacement(_) => false,
+        // Like `EnableAccess`, it asks the operator to remove a node that may be gone for good.
+        R::Restore(_) if refusal.to_string().contains("start or remove it") => false,
         // Other users may hold all long polls.
         R::Claim(_) | R::ClaimTopics(_) | R::ClaimRecords(_) | R::Fetch(_) | R::AwaitOutcome(_) => {
             matches!(refusal, Refused::Unavailable(_))

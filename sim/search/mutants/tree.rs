@@ -133,14 +133,31 @@ impl Tree {
         }
     }
 
-    /// Replaces these files in the copy, runs `work`, and restores them.
+    /// Replaces these files in the copy, runs `work`, and restores them. The replacements are set aside until the next
+    /// call. Those that it needs again keep their modification times, so Cargo does not rebuild their crates.
     fn with<T>(&self, texts: &Texts, work: impl FnOnce() -> T) -> Result<T, String> {
         let copy = self.copied();
         let read = |file: &String| fs::read(copy.join(file)).map_err(|error| format!("{file}: {error}"));
         let originals = texts.keys().map(read).collect::<Result<Vec<_>, _>>()?;
-        texts.iter().try_for_each(|(file, text)| write(&copy, Path::new(file), text.as_bytes()))?;
+        let aside = self.work.join(ASIDE);
+        let describe = |error: io::Error| format!("{}: {error}", aside.display());
+        let set_aside = |file: &str| aside.join(blake3::hash(file.as_bytes()).to_hex().as_str());
+        for (file, text) in texts {
+            if fs::read(set_aside(file)).is_ok_and(|earlier| earlier == text.as_bytes()) {
+                fs::rename(set_aside(file), copy.join(file)).map_err(describe)?;
+            } else {
+                write(&copy, Path::new(file), text.as_bytes())?;
+            }
+        }
+        if aside.exists() {
+            fs::remove_dir_all(&aside).map_err(describe)?;
+        }
         let done = work();
-        texts.keys().zip(originals).try_for_each(|(file, text)| write(&copy, Path::new(file), &text))?;
+        fs::create_dir(&aside).map_err(describe)?;
+        for (file, original) in texts.keys().zip(originals) {
+            fs::rename(copy.join(file), set_aside(file)).map_err(describe)?;
+            write(&copy, Path::new(file), &original)?;
+        }
         Ok(done)
     }
 
@@ -241,6 +258,8 @@ fn is_left_out(name: &OsStr) -> bool {
 
 /// Name of the copy in the work folder.
 const COPY: &str = "tree";
+/// Name of the folder with the replacements of the last build.
+const ASIDE: &str = "planted";
 /// A marker file that exists while Cargo is building.
 const HALF_BUILT: &str = "half-built";
 /// A mutant may leave code unused, which must not fail the build.

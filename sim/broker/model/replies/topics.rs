@@ -9,7 +9,7 @@ use chronon_broker::api::{
 };
 use chronon_db::catalog::access::Action;
 use chronon_db::catalog::{Endpoint, PARTITIONS_MAX};
-use chronon_db::events::{EventsAnswer, PartitionView, TopicConfig};
+use chronon_db::events::{EventsAnswer, PartitionView};
 
 use super::super::logs::Place;
 use super::super::rights::Viewer;
@@ -56,13 +56,11 @@ impl Judge<'_> {
     }
 
     pub(super) fn alter_topic(&mut self, call: &AlterTopic, known: &KnownTopic) {
-        self.known_topic(known);
-        self.configured(&call.topic, |config| has_limits(config, call));
+        self.configured(known, has_limits(&known.topic.config, call));
     }
 
     pub(super) fn pause_topic(&mut self, call: &PauseTopic, known: &KnownTopic) {
-        self.known_topic(known);
-        self.configured(&call.topic, |config| config.is_paused == call.pauses);
+        self.configured(known, known.topic.config.is_paused == call.pauses);
     }
 
     pub(super) fn delete_topic(&mut self, call: &DeleteTopic, counts: DeletedCounts) {
@@ -238,15 +236,13 @@ impl Judge<'_> {
         self.window.steady_place(partition.id)
     }
 
-    /// Checks that the catalog has had a configuration, and that each partition has it or a later one.
-    pub(super) fn configured(&mut self, topic: &str, is_wanted: impl Fn(&TopicConfig) -> bool) {
-        let mut configs = self.window.versions(topic).into_iter().flatten().map(|entry| &entry.topic.config);
-        let Some(wanted) = configs.find(|config| is_wanted(config)) else {
-            return self.expect_in_catalog(false, || "the change in the catalog".to_owned());
-        };
-        for place in self.window.lasting_places(topic) {
+    /// Checks that the topic in a reply has the change, and that each partition has that version or a later one.
+    fn configured(&mut self, known: &KnownTopic, has_change: bool) {
+        self.known_topic(known);
+        self.expect(has_change, || format!("the change in {:?}", known.topic.config));
+        for place in self.window.lasting_places(&known.name) {
             let revision = self.window.partitions(&place).pop().flatten().map(|view| view.config.revision);
-            self.expect(revision >= Some(wanted.revision), || {
+            self.expect(revision >= Some(known.topic.config.revision), || {
                 format!("the change in partition {}", place.id)
             });
         }
