@@ -3,13 +3,14 @@
 use std::path::Path;
 
 use chronon_core::types::Protocol;
+use chronon_testbed::dialect::{ListedKey, ListedTable};
 
 use crate::env::net::{MessageKind, RaftKind};
 use crate::faults;
 use crate::oracle;
 use crate::record::marks::AnyMark;
 use crate::run::ALL_HELD;
-use crate::scenario::{self, Key, Scenario, Table};
+use crate::scenario::{self, Scenario};
 use crate::search::swarm::record::is_custom;
 
 /// The directory of the repository that holds the scenarios.
@@ -17,15 +18,15 @@ const SCENARIOS: &str = "scenarios";
 
 /// Prints every key of scenario files with its type, default and meaning.
 pub(super) fn print_keys(json: bool) -> u8 {
-    let tables = scenario::keys();
+    let tables = scenario::keys(&[]).tables();
     if json {
         println!("{}", serde_json::json!({ "type": "keys", "tables": tables }));
         return ALL_HELD;
     }
-    for Table { table, keys } in tables {
+    for ListedTable { table, keys } in tables {
         println!("{table}");
-        for Key { key, value, usual, meaning } in keys {
-            let usual = if usual.is_empty() { "required" } else { usual };
+        for ListedKey { key, value, usual, meaning } in keys {
+            let usual = if usual.is_empty() { "required" } else { &usual };
             println!("  {key:<21} {value:<23} {usual:<27} {meaning}");
         }
     }
@@ -34,7 +35,7 @@ pub(super) fn print_keys(json: bool) -> u8 {
 
 /// Prints the JSON Schema of scenario files, on one line if `json` is true.
 pub(super) fn print_schema(kinds: &[&str], json: bool) -> u8 {
-    let schema = scenario::schema::schema(kinds);
+    let schema = scenario::keys(kinds).schema("Chronon scenario");
     println!("{}", if json { schema.to_string() } else { format!("{schema:#}") });
     ALL_HELD
 }

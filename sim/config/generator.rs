@@ -7,7 +7,7 @@ use crate::random::{Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND};
 
 /// The user who draws every call of the API at random.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct GeneratorSetup {
     /// The mean time between two bursts of one to three calls.

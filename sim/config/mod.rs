@@ -81,7 +81,7 @@ pub(crate) const LONG_COMMAND_BYTES: u32 = 13 << 10;
 /// |---|---|
 /// | `Default` | Its default, which must leave existing scenarios unchanged |
 /// | `seed.rs`: `drawn` | Its draw for a seed |
-/// | `scenario`: `parse`, `save.rs`, `descriptions.rs` | Its key in scenario files |
+/// | `scenario`: the function of its table | Its key in scenario files |
 /// | `search/shrink/candidates.rs`: `resets` | Its removal from a failing run |
 /// | `search/edit.rs` | Its adjustment when a node, group or client is removed, if it names one |
 #[derive(Clone, Debug, Eq, PartialEq)]

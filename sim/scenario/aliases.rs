@@ -2,8 +2,8 @@
 //!
 //! Results and traces still call a fault kind by its former name, because scripts parse them.
 
-/// Each former name with its current name. The serde types declare the same pairs as aliases.
-pub(super) const RENAMED: [(&str, &str); 11] = [
+/// Each former name with its current name.
+pub(super) const RENAMED: &[(&str, &str)] = &[
     ("rot", "corruption"),
     ("rot_manifest", "manifest_corruption"),
     ("rot_snapshot", "snapshot_corruption"),
@@ -83,15 +83,15 @@ corruptions_min = 2
     fn a_key_in_both_spellings_is_refused() {
         let text = CURRENT.replace("nodes = 2", "nodes = 2\ndisk_patience = \"4s\"");
         let error = Scenario::parse(&text, &KINDS).expect_err("two values").show("a.toml", &text);
-        assert!(error.contains("duplicate field `disk_timeout`"), "{error}");
+        assert!(error.contains("are the same key"), "{error}");
     }
 
     #[test]
     fn the_list_of_keys_has_the_current_name_and_mentions_the_former_one() {
-        let listed: Vec<_> = keys().into_iter().flat_map(|table| table.keys).collect();
+        let listed: Vec<_> = keys(&KINDS).tables().into_iter().flat_map(|table| table.keys).collect();
         for (former, current) in RENAMED {
-            assert!(listed.iter().all(|key| key.key != former), "{former}");
-            let key = listed.iter().find(|key| key.key == current).expect(current);
+            assert!(listed.iter().all(|key| key.key != *former), "{former}");
+            let key = listed.iter().find(|key| key.key == *current).expect(current);
             assert!(key.meaning.ends_with(&format!("(alias: {former})")), "{}", key.meaning);
         }
     }

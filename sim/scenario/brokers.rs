@@ -1,440 +1,363 @@
-//! The `[broker]` table of a scenario: reading it, and writing it for a saved run.
-
-use std::fmt;
+//! The `[broker]` table of a scenario.
 
 use chronon_core::collections::sorted::Order as _;
-use chronon_core::types::{Archiving, GroupId, GroupInit, NodeId};
+use chronon_core::types::{Archiving, GroupId, GroupInit, VOTERS_MAX};
+use chronon_testbed::dialect::{Form, Table, flag, share, text, word};
 
-use super::error::Located;
-use super::value::{Ns, Number, Share, Spanned, Word};
+use super::forms::{Scope, count, group_id, node_id, span};
+use super::groups::next_id;
 use crate::broker::generator::KINDS;
 use crate::config::{
     BrokerSetup, CalmTrial, Cron, GROUPS_MAX, GeneratorSetup, KafkaUser, NodeStep, Setup, SimZone,
     TimedPublish,
 };
 use crate::time::WorldTime;
-use crate::units::show_span;
 
-#[derive(Debug, serde::Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub(super) struct BrokerShape {
-    groups: Option<Spanned<Vec<u32>>>,
-    #[serde(default)]
-    ideal_log: bool,
-    #[serde(default)]
-    tuning: u32,
-    #[serde(default)]
-    tight_limits: bool,
-    #[serde(default)]
-    history: bool,
-    pub(super) mixes: Option<Number<0, 10_000>>,
-    page_rows: Option<Number<0, 1000>>,
-    partitions: Option<Number<0, 1000>>,
-    splits: Option<Number<0, 100>>,
-    publish_every: Option<Ns>,
-    #[serde(default)]
-    publish: Vec<PublishShape>,
-    #[serde(default)]
-    schedules: Vec<ScheduleShape>,
-    fast: Option<Users>,
-    slow: Option<Users>,
-    stuck: Option<Users>,
-    vanishing: Option<Users>,
-    workers: Option<Users>,
-    #[serde(default)]
-    filter: bool,
-    #[serde(default)]
-    forward: bool,
-    #[serde(default)]
-    webhook: bool,
-    webhook_fail: Option<Share>,
-    operator_every: Option<Ns>,
-    #[serde(default)]
-    restore: bool,
-    #[serde(default)]
-    edits: bool,
-    drain_every: Option<Ns>,
-    outage_every: Option<Ns>,
-    interrupt_every: Option<Ns>,
-    pub(super) schema_3_at: Option<Ns>,
-    slow_replies: Option<Share>,
-    #[serde(default)]
-    remove_node: bool,
-    #[serde(default)]
-    node_changes: Vec<NodeChangeShape>,
-    edge_events: Option<Number<0, 1000>>,
-    #[serde(default)]
-    access: bool,
-    #[serde(default)]
-    customer: bool,
-    #[serde(default)]
-    kafka: Vec<Word<KafkaUser>>,
-    kafka_late: Option<Share>,
-    generator: Option<GeneratorShape>,
-    #[serde(default)]
-    calm: Vec<Word<CalmTrial>>,
+pub(super) fn keys(table: &mut Table<'_>, setup: &mut BrokerSetup, scope: &Scope) {
+    let meaning = "the brokers' `catalog` group and `events` groups, which clients do not use";
+    table.key("groups", group_id().list("[2, 3]"), &mut setup.groups, meaning).usually("two that are added");
+    setup.groups.order();
+    let meaning = "seed of the brokers' limits, buffers and timeouts; 0 is the shipped defaults";
+    table.key("tuning", count(u32::MAX), &mut setup.tuning, meaning);
+    table.key(
+        "page_rows",
+        count(1000),
+        &mut setup.page_rows,
+        "most rows in a page of a node's answers; 0: its own limits",
+    );
+    for (name, is_on, meaning) in [
+        (
+            "ideal_log",
+            &mut setup.has_ideal_log,
+            "checks only the brokers, which is faster; no [[fault]] is allowed",
+        ),
+        (
+            "tight_limits",
+            &mut setup.tight_limits,
+            "gives some restarted brokers limits of 1 to 3 under faults",
+        ),
+        ("history", &mut setup.history, "moves settled events to an object store, which fails at times"),
+    ] {
+        table.key(name, flag(), is_on, meaning);
+    }
+    publishers(table, setup, scope);
+    consumers(table, setup);
+    other_users(table, setup);
+    trouble(table, setup, scope);
+    table.key("schema_3_at", span().optional(), &mut None, "has no effect; all groups begin at schema 3");
+    if !table.is_sound() {
+        return;
+    }
+    if setup.remove_node && !setup.removes_one_of(scope.nodes.len()) {
+        table.refuse("remove_node", "`remove_node` needs a cluster of three or more nodes");
+    }
+    if setup.remove_node && !setup.node_changes.is_empty() {
+        table.refuse(
+            "remove_node",
+            "with `node_changes`, use a change with `remove` in place of `remove_node`",
+        );
+    }
+    if setup.fast == 0 && setup.stuck + setup.vanishing > 0 {
+        table.refuse(
+            "fast",
+            "stuck and vanishing subscribers join the group of the fast ones; set `fast` to 1 or more",
+        );
+    }
 }
 
-#[derive(Debug, serde::Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub(super) struct GeneratorShape {
-    every: Ns,
-    #[serde(default)]
-    mix: u32,
-    #[serde(default)]
-    without: Vec<Spanned<String>>,
-    #[serde(default)]
-    jobs: bool,
-    steady: Option<Ns>,
-    #[serde(default)]
-    habits: bool,
-    #[serde(default)]
-    favours: Vec<Spanned<String>>,
-}
-
-#[derive(Debug, serde::Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub(super) struct PublishShape {
-    at: Spanned<Ns>,
-    delay: Option<Ns>,
-}
-
-#[derive(Debug, serde::Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub(super) struct ScheduleShape {
-    cron: Spanned<String>,
-    zone: Option<Word<SimZone>>,
-}
-
-#[derive(Debug, serde::Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub(super) struct NodeChangeShape {
-    at: Spanned<Ns>,
-    add: Option<NodeNumber>,
-    add_learner: Option<NodeNumber>,
-    replace: Option<NodeNumber>,
-    by: Option<NodeNumber>,
-    remove: Option<NodeNumber>,
-}
-
-type NodeNumber = Number<1, 1000>;
-const ARCHIVE: Archiving = Archiving { chunk_bytes: 16 << 10, chunks_max: 1000 };
-/// The number of users of one kind.
-type Users = Number<0, 100>;
-
-impl BrokerShape {
-    /// Adds an `events` group and a catalog to the run, unless the table names its groups. If the file has no groups
-    /// either, they come first, so that the role `primary` means the node that fires the events.
-    pub(super) fn supply_groups(
-        &mut self,
-        world: &mut Setup,
-        come_first: bool,
-        kinds: &[&str],
-    ) -> Result<(), Located> {
-        if self.groups.is_some() {
-            return Ok(());
-        }
-        if !kinds.contains(&"catalog") {
-            return Err(Located::nowhere(
-                "[broker] needs the event database, which this application lacks".to_owned(),
-            ));
-        }
-        let first = if come_first { 1 } else { world.groups.last().map_or(1, |init| init.group.get() + 1) };
-        if first >= GROUPS_MAX {
-            let what = format!(
-                "[broker] adds two groups after the last [[group]], and no id may exceed {GROUPS_MAX}"
+fn publishers(table: &mut Table<'_>, setup: &mut BrokerSetup, scope: &Scope) {
+    let meaning = "partitions of the main topics; 0 gives each one, or one in each group";
+    table.key("partitions", count(1000), &mut setup.partitions, meaning);
+    table.key("splits", count(100), &mut setup.splits, "calls that split partitions of the main topics");
+    table.key(
+        "publish_every",
+        span(),
+        &mut setup.publish_every_ns,
+        "mean time between random publishes, unless 0s",
+    );
+    let meaning = "events at a limit or one byte beyond it; 14 try every limit";
+    table.key("edge_events", count(1000), &mut setup.edge_events, meaning);
+    let blank = TimedPublish { at: WorldTime::ZERO, delay_ns: 0 };
+    table.tables(
+        "publish",
+        "events that are published at fixed times",
+        &mut setup.publishes,
+        blank,
+        |table, publish| {
+            table.required(
+                "at",
+                scope.moment_or_end(),
+                &mut publish.at,
+                "time of the first attempt to publish the event",
             );
-            return Err(Located::nowhere(what));
-        }
-        let own =
-            [(first, "events", Some(ARCHIVE)), (first + 1, "catalog", None)].map(|(id, kind, archive)| {
-                GroupInit {
-                    group: GroupId::new(id),
-                    kind: kind.to_owned(),
-                    voters: world.nodes.clone(),
-                    archive,
-                    ..world.groups[0].clone()
-                }
-            });
-        if come_first {
-            world.groups[0].group = GroupId::new(first + 2);
-        }
-        world.groups.extend(own);
-        world.groups.order_by_key(|init| init.group);
-        self.groups = Some(Spanned::new(0..0, vec![first, first + 1]));
-        Ok(())
-    }
+            table.key("delay", span(), &mut publish.delay_ns, "time from `at` until the event is due");
+        },
+    );
+    setup.publishes.order_by_key(|publish| publish.at);
+    let blank = Cron::parse("* * * * * *", SimZone::Utc).expect("the rule is valid");
+    table.tables(
+        "schedules",
+        "recurring schedules, whose topic has one subscriber",
+        &mut setup.schedules,
+        blank,
+        schedule,
+    );
+}
 
-    /// Validates the table against the run's groups and length.
-    pub(super) fn read(&self, world: &Setup, is_placed: bool) -> Result<BrokerSetup, Located> {
-        let count = |users: Option<Users>| users.map_or(0, Users::get);
-        let span = |span: Option<Ns>| span.map_or(0, |span| span.0);
-        let mut publishes = Vec::new();
-        for PublishShape { at, delay } in &self.publish {
-            if at.get_ref().0 > world.faults_ns {
-                let what = format!("a publish must be within the length of {}", show_span(world.faults_ns));
-                return Err(Located::at(at.span(), what));
-            }
-            publishes
-                .push(TimedPublish { at: WorldTime::from_nanos(at.get_ref().0), delay_ns: span(*delay) });
-        }
-        publishes.order_by_key(|publish| publish.at);
-        let schedule = |ScheduleShape { cron, zone }: &ScheduleShape| {
-            let zone = zone.map_or(SimZone::Utc, |zone| zone.0);
-            Cron::parse(cron.get_ref(), zone).map_err(|what| Located::at(cron.span(), what))
-        };
-        let mut node_changes =
-            self.node_changes.iter().map(|change| change.read(world)).collect::<Result<Vec<_>, _>>()?;
-        node_changes.order_by_key(|(at, _)| *at);
-        let setup = BrokerSetup {
-            placement: None,
-            groups: self.groups(world, is_placed)?,
-            has_ideal_log: self.ideal_log,
-            tuning: self.tuning,
-            tight_limits: self.tight_limits,
-            history: self.history,
-            page_rows: self.page_rows.map_or(0, Number::get),
-            partitions: self.partitions.map_or(0, Number::get),
-            splits: self.splits.map_or(0, Number::get),
-            publish_every_ns: span(self.publish_every),
-            publishes,
-            schedules: self.schedules.iter().map(schedule).collect::<Result<_, _>>()?,
-            fast: count(self.fast),
-            slow: count(self.slow),
-            stuck: count(self.stuck),
-            vanishing: count(self.vanishing),
-            workers: count(self.workers),
-            filter: self.filter,
-            forward: self.forward,
-            webhook: self.webhook,
-            webhook_fail_ppm: self.webhook_fail.map_or(0, Share::ppm),
-            operator_every_ns: span(self.operator_every),
-            restore: self.restore,
-            edits: self.edits,
-            drain_every_ns: span(self.drain_every),
-            outage_every_ns: span(self.outage_every),
-            interrupt_every_ns: span(self.interrupt_every),
-            slow_replies_ppm: self.slow_replies.map_or(0, Share::ppm),
-            remove_node: self.remove_node,
-            node_changes,
-            edge_events: self.edge_events.map_or(0, Number::get),
-            access: self.access,
-            customer: self.customer,
-            kafka: self.kafka.iter().map(|user| user.0).collect(),
-            kafka_late_ppm: self.kafka_late.map_or(0, Share::ppm),
-            generator: self.generator.as_ref().map(GeneratorShape::read).transpose()?,
-            calm: self.calm.iter().map(|trial| trial.0).collect(),
-        };
-        if setup.has_ideal_log && (is_placed || !setup.node_changes.is_empty()) {
-            return Err(Located::nowhere("with `ideal_log`, the nodes cannot change; remove it".to_owned()));
-        }
-        if setup.remove_node && !setup.removes_one_of(world.nodes.len()) {
-            return Err(Located::nowhere("`remove_node` needs a cluster of three or more nodes".to_owned()));
-        }
-        if setup.remove_node && !setup.node_changes.is_empty() {
-            let what = "with `node_changes`, use a change with `remove` in place of `remove_node`";
-            return Err(Located::nowhere(what.to_owned()));
-        }
-        if setup.kafka.len() > 100 {
-            return Err(Located::nowhere("`kafka` takes at most 100 users".to_owned()));
-        }
-        if setup.calm.len() > 20 {
-            return Err(Located::nowhere("`calm` takes at most 20 trials".to_owned()));
-        }
-        if setup.fast == 0 && setup.stuck + setup.vanishing > 0 {
-            let what =
-                "stuck and vanishing subscribers join the group of the fast ones; set `fast` to 1 or more";
-            return Err(Located::nowhere(what.to_owned()));
-        }
-        Ok(setup)
-    }
-
-    fn groups(&self, world: &Setup, is_placed: bool) -> Result<Vec<GroupId>, Located> {
-        let groups = self.groups.as_ref().expect("`supply_groups` comes first");
-        let ids = groups.get_ref();
-        let own: Vec<_> = world.groups.iter().filter(|init| ids.contains(&init.group.get())).collect();
-        let catalogs = own.iter().filter(|init| init.kind == "catalog").count();
-        let partitions = own.iter().filter(|init| init.kind == "events" && init.archive.is_some()).count();
-        let may_grow = is_placed || !self.node_changes.is_empty();
-        let problem = if catalogs != 1 || partitions == 0 || catalogs + partitions != ids.len() {
-            "list one `catalog` group, and one or more `events` groups that have an archive"
-        } else if may_grow && own.iter().any(|init| init.voters != own[0].voters) {
-            "each must have the same voters"
-        } else if !may_grow && own.iter().any(|init| world.nodes != init.voters) {
-            "every node must be a voter of each"
-        } else if own.len() == world.groups.len() {
-            "add a [[group]] for the clients, which do not use those of the brokers"
-        } else {
-            return Ok(own.iter().map(|init| init.group).collect());
-        };
-        Err(Located::at(groups.span(), format!("groups {ids:?}: {problem}")))
+fn schedule(table: &mut Table<'_>, cron: &mut Cron) {
+    let mut rule = cron.text().to_owned();
+    let mut zone = cron.zone();
+    table.required(
+        "cron",
+        text(),
+        &mut rule,
+        "`SECOND MINUTE HOUR * * *`, with `*`, `*/STEP` or a list in each field",
+    );
+    let meaning = "UTC, or Sim/Forward or Sim/Back, which change by an hour at 12:00:20";
+    table.key("zone", word("zone", SimZone::WORDS), &mut zone, meaning);
+    match Cron::parse(&rule, zone) {
+        Ok(read) => *cron = read,
+        Err(what) => table.refuse("cron", what),
     }
 }
 
-impl GeneratorShape {
-    fn read(&self) -> Result<GeneratorSetup, Located> {
-        let is_unknown = |name: &&Spanned<String>| KINDS.iter().all(|kind| kind.name != name.get_ref());
-        if let Some(name) = self.without.iter().chain(&self.favours).find(is_unknown) {
-            let what = format!("there is no call {:?}; write a name such as \"DeleteTopic\"", name.get_ref());
-            return Err(Located::at(name.span(), what));
+fn consumers(table: &mut Table<'_>, setup: &mut BrokerSetup) {
+    for (name, users, meaning) in [
+        ("fast", &mut setup.fast, "subscribers that acknowledge at once"),
+        ("slow", &mut setup.slow, "subscribers that need 150 ms for each event, in a group of their own"),
+        ("stuck", &mut setup.stuck, "subscribers that never read, in the group of the fast ones"),
+        (
+            "vanishing",
+            &mut setup.vanishing,
+            "subscribers that disconnect without settling, in the same group",
+        ),
+        ("workers", &mut setup.workers, "workers that claim events and dead-letter some"),
+    ] {
+        table.key(name, count(100), users, meaning);
+    }
+    table.key("filter", flag(), &mut setup.filter, "adds a subscriber whose consumer group has a filter");
+    table.key(
+        "forward",
+        flag(),
+        &mut setup.forward,
+        "forwards all events to a second topic, with one subscriber",
+    );
+    table.key("webhook", flag(), &mut setup.webhook, "posts all events to a webhook");
+    table.key(
+        "webhook_fail",
+        share(),
+        &mut setup.webhook_fail_ppm,
+        "fraction of posts that time out or get an error",
+    );
+}
+
+fn other_users(table: &mut Table<'_>, setup: &mut BrokerSetup) {
+    table.key(
+        "operator_every",
+        span(),
+        &mut setup.operator_every_ns,
+        "mean time between changes of topics, unless 0s",
+    );
+    for (name, is_on, meaning) in [
+        (
+            "restore",
+            &mut setup.restore,
+            "writes, reads and backs up a topic, and restores it after the faults",
+        ),
+        (
+            "edits",
+            &mut setup.edits,
+            "cancels, moves, replaces and describes events; pauses and backfills schedules",
+        ),
+        ("access", &mut setup.access, "enables access control, and adds tenants whose tokens come and go"),
+        (
+            "customer",
+            &mut setup.customer,
+            "adds a user of scheduled webhooks, schedule options and a pattern",
+        ),
+    ] {
+        table.key(name, flag(), is_on, meaning);
+    }
+    let meaning =
+        "users: producer, reader, member, transformer, writer, worker, compaction, retention, resizer";
+    table.key("kafka", at_most(100, word("Kafka user", KafkaUser::WORDS)), &mut setup.kafka, meaning);
+    let meaning = "fraction of their requests that are repeated while still on their way";
+    table.key("kafka_late", share(), &mut setup.kafka_late_ppm, meaning);
+    let meaning = "adds a user who draws every call of the API at random";
+    table.optional_table("generator", meaning, &mut setup.generator, GeneratorSetup::default(), generator);
+    let meaning =
+        "later trials: rest, cost, neighbours, crowd, hanging-receivers, silent-group, silent-catalog";
+    table.key("calm", at_most(20, word("trial", CalmTrial::WORDS)), &mut setup.calm, meaning);
+}
+
+fn at_most<'a, T: Clone + 'a>(most: usize, word: Form<'a, T>) -> Form<'a, Vec<T>> {
+    word.list("[word]")
+        .checked(move |words| (words.len() > most).then(|| format!("at most {most} are allowed")))
+}
+
+fn generator(table: &mut Table<'_>, setup: &mut GeneratorSetup) {
+    let calls =
+        || word("call", KINDS.iter().map(|kind| (kind.name.to_owned(), kind.name))).list("[\"DeleteTopic\"]");
+    table.required(
+        "every",
+        span(),
+        &mut setup.every_ns,
+        "mean time between two bursts of one to three calls",
+    );
+    table.key(
+        "mix",
+        count(u32::MAX),
+        &mut setup.mix,
+        "seed of the calls that are turned off; zero leaves all on",
+    );
+    table.key("without", calls(), &mut setup.without, "further calls to leave out");
+    table.key(
+        "favours",
+        calls(),
+        &mut setup.favours,
+        "calls that the mix leaves on, and that are drawn more often",
+    );
+    table.key("jobs", flag(), &mut setup.jobs, "also draws the options, limits and calls of jobs");
+    table.key(
+        "steady",
+        span(),
+        &mut setup.steady_ns,
+        "time before the first fault in which brokers must work at once",
+    );
+    table.key(
+        "habits",
+        flag(),
+        &mut setup.habits,
+        "adds subscribers that stay, slow readers of backups, and backlogs",
+    );
+}
+
+fn trouble(table: &mut Table<'_>, setup: &mut BrokerSetup, scope: &Scope) {
+    for (name, every_ns, meaning) in [
+        (
+            "drain_every",
+            &mut setup.drain_every_ns,
+            "mean time between graceful restarts of a broker, unless 0s",
+        ),
+        (
+            "outage_every",
+            &mut setup.outage_every_ns,
+            "mean time between losses of all commands to a group, unless 0s",
+        ),
+        (
+            "interrupt_every",
+            &mut setup.interrupt_every_ns,
+            "mean time between deaths of a broker amid a call, unless 0s",
+        ),
+    ] {
+        table.key(name, span(), every_ns, meaning);
+    }
+    table.key(
+        "slow_replies",
+        share(),
+        &mut setup.slow_replies_ppm,
+        "fraction of replies to brokers that are held back",
+    );
+    table.key(
+        "remove_node",
+        flag(),
+        &mut setup.remove_node,
+        "removes a node from the brokers' groups after the faults",
+    );
+    let meaning = "changes that an operator asks any broker for, one at a time";
+    let blank = (WorldTime::ZERO, NodeStep::Remove(scope.nodes[0]));
+    table.tables("node_changes", meaning, &mut setup.node_changes, blank, |table, change| {
+        node_change(table, change, scope)
+    });
+    setup.node_changes.order_by_key(|(at, _)| *at);
+}
+
+fn node_change(table: &mut Table<'_>, (at, step): &mut (WorldTime, NodeStep), scope: &Scope) {
+    let mut nodes = match *step {
+        NodeStep::Add(node) => [Some(node), None, None, None, None],
+        NodeStep::AddLearner(node) => [None, Some(node), None, None, None],
+        NodeStep::Replace { node, by } => [None, None, Some(node), Some(by), None],
+        NodeStep::Remove(node) => [None, None, None, None, Some(node)],
+    };
+    let [add, add_learner, replace, by, remove] = &mut nodes;
+    let meaning = "time of the first call; the operator repeats it until it is done or refused";
+    table.required("at", scope.moment_or_end(), at, meaning);
+    table.key("add", scope.node().optional(), add, "the node to add as a voter");
+    table.key("add_learner", scope.node().optional(), add_learner, "the node to add as a learner");
+    table.key("replace", node_id(1000).optional(), replace, "the node to replace, which need not exist");
+    table.key("by", scope.node().optional(), by, "the node that takes its place");
+    table.key("remove", node_id(1000).optional(), remove, "the node to remove, which need not exist");
+    match nodes {
+        [Some(node), None, None, None, None] => *step = NodeStep::Add(node),
+        [None, Some(node), None, None, None] => *step = NodeStep::AddLearner(node),
+        [None, None, Some(node), Some(by), None] => *step = NodeStep::Replace { node, by },
+        [None, None, None, None, Some(node)] => *step = NodeStep::Remove(node),
+        _ if table.is_sound() => {
+            table.refuse("", "give one of `add`, `add_learner`, `remove`, or `replace` with `by`")
         }
-        let names = |list: &[Spanned<String>]| list.iter().map(|name| name.get_ref().clone()).collect();
-        Ok(GeneratorSetup {
-            every_ns: self.every.0,
-            mix: self.mix,
-            without: names(&self.without),
-            jobs: self.jobs,
-            steady_ns: self.steady.as_ref().map_or(0, |span| span.0),
-            habits: self.habits,
-            favours: names(&self.favours),
-        })
+        _ => {}
     }
 }
 
-impl NodeChangeShape {
-    fn read(&self, world: &Setup) -> Result<(WorldTime, NodeStep), Located> {
-        let refusal = |what: String| Err(Located::at(self.at.span(), what));
-        let numbers = [self.add, self.add_learner, self.replace, self.by, self.remove];
-        let step = match numbers.map(|number| Some(NodeId::new(number?.get().into()))) {
-            [Some(node), None, None, None, None] => NodeStep::Add(node),
-            [None, Some(node), None, None, None] => NodeStep::AddLearner(node),
-            [None, None, Some(node), Some(by), None] => NodeStep::Replace { node, by },
-            [None, None, None, None, Some(node)] => NodeStep::Remove(node),
-            _ => {
-                return refusal(
-                    "give one of `add`, `add_learner`, `remove`, or `replace` with `by`".to_owned(),
-                );
-            }
-        };
-        if let Some(node) = step.joining().filter(|node| !world.nodes.contains(node)) {
-            return refusal(format!(
-                "there is no node {node} that could join; add it to `nodes` in [cluster]"
-            ));
+/// Adds an `events` group and a catalog to a run whose `[broker]` names no groups. If they `come_first`, the role
+/// `primary` means the node that fires the events.
+pub(super) fn supply_groups(setup: &mut Setup, come_first: bool, kinds: &[&str]) -> Result<(), String> {
+    let Some(broker) = setup.broker.as_mut().filter(|broker| broker.groups.is_empty()) else { return Ok(()) };
+    if !kinds.contains(&"catalog") {
+        return Err("[broker] needs the event database, which this application lacks".to_owned());
+    }
+    let first = if come_first { 1 } else { next_id(&setup.groups).get() };
+    if first >= GROUPS_MAX {
+        return Err(format!(
+            "[broker] adds two groups after the last [[group]], and no id may exceed {GROUPS_MAX}"
+        ));
+    }
+    // Only placement allows more nodes than a group has voters. It begins on three of them.
+    let voters = if setup.nodes.len() > VOTERS_MAX { setup.nodes[..3].to_vec() } else { setup.nodes.clone() };
+    let own = [(first, "events", Some(ARCHIVE)), (first + 1, "catalog", None)].map(|(id, kind, archive)| {
+        GroupInit {
+            group: GroupId::new(id),
+            kind: kind.to_owned(),
+            voters: voters.clone(),
+            archive,
+            ..setup.groups[0].clone()
         }
-        if self.at.get_ref().0 > world.faults_ns {
-            return refusal(format!(
-                "a node change must be within the length of {}",
-                show_span(world.faults_ns)
-            ));
-        }
-        Ok((WorldTime::from_nanos(self.at.get_ref().0), step))
+    });
+    if come_first {
+        setup.groups[0].group = GroupId::new(first + 2);
+        setup.groups[0].voters = voters;
     }
-}
-
-/// Refuses a `[[change]]` of the members that the brokers change.
-pub(super) fn check_one_operator(config: &Setup) -> Result<(), Located> {
-    let mut groups = config.groups.iter().map(|init| init.group);
-    match groups.find(|group| config.has_node_changes_in(*group) && config.changes_members_of(*group)) {
-        Some(group) => Err(Located::nowhere(format!(
-            "`node_changes` chooses the members of group {group}, so no [[change]] may"
-        ))),
-        None => Ok(()),
-    }
-}
-
-/// Writes the table, without the keys that have their defaults.
-pub(super) fn write(f: &mut fmt::Formatter<'_>, setup: &BrokerSetup) -> fmt::Result {
-    let groups: Vec<u32> = setup.groups.iter().map(|group| group.get()).collect();
-    writeln!(f, "\n[broker]\ngroups = {groups:?}")?;
-    let BrokerSetup {
-        tuning, fast, slow, stuck, vanishing, workers, filter, forward, webhook, restore, ..
-    } = *setup;
-    let numbers = [
-        ("tuning", tuning),
-        ("page_rows", setup.page_rows),
-        ("partitions", setup.partitions),
-        ("splits", setup.splits),
-        ("fast", fast),
-        ("slow", slow),
-        ("stuck", stuck),
-        ("vanishing", vanishing),
-        ("workers", workers),
-        ("edge_events", setup.edge_events),
-    ];
-    for (key, number) in numbers.into_iter().filter(|(_, number)| *number > 0) {
-        writeln!(f, "{key} = {number}")?;
-    }
-    let flags = [
-        ("ideal_log", setup.has_ideal_log),
-        ("tight_limits", setup.tight_limits),
-        ("history", setup.history),
-        ("filter", filter),
-        ("forward", forward),
-        ("webhook", webhook),
-        ("restore", restore),
-        ("edits", setup.edits),
-        ("remove_node", setup.remove_node),
-        ("access", setup.access),
-        ("customer", setup.customer),
-    ];
-    for (key, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
-        writeln!(f, "{key} = true")?;
-    }
-    let spans = [
-        ("publish_every", setup.publish_every_ns),
-        ("operator_every", setup.operator_every_ns),
-        ("drain_every", setup.drain_every_ns),
-        ("outage_every", setup.outage_every_ns),
-        ("interrupt_every", setup.interrupt_every_ns),
-    ];
-    for (key, ns) in spans.into_iter().filter(|(_, ns)| *ns > 0) {
-        writeln!(f, "{key} = \"{}\"", show_span(ns))?;
-    }
-    if !setup.kafka.is_empty() {
-        writeln!(f, "kafka = {:?}", setup.kafka.iter().map(|user| user.word()).collect::<Vec<_>>())?;
-    }
-    if !setup.calm.is_empty() {
-        writeln!(f, "calm = {:?}", setup.calm.iter().map(|trial| trial.word()).collect::<Vec<_>>())?;
-    }
-    let shares = [
-        ("kafka_late", setup.kafka_late_ppm),
-        ("webhook_fail", setup.webhook_fail_ppm),
-        ("slow_replies", setup.slow_replies_ppm),
-    ];
-    for (key, ppm) in shares.into_iter().filter(|(_, ppm)| *ppm > 0) {
-        writeln!(f, "{key} = {:?}", f64::from(ppm) / 1e6)?;
-    }
-    if let Some(GeneratorSetup { every_ns, mix, without, jobs, steady_ns, habits, favours }) =
-        &setup.generator
-    {
-        writeln!(f, "\n[broker.generator]\nevery = \"{}\"\nmix = {mix}", show_span(*every_ns))?;
-        if *jobs {
-            writeln!(f, "jobs = true")?;
-        }
-        if *steady_ns > 0 {
-            writeln!(f, "steady = \"{}\"", show_span(*steady_ns))?;
-        }
-        if *habits {
-            writeln!(f, "habits = true")?;
-        }
-        if !favours.is_empty() {
-            writeln!(f, "favours = {favours:?}")?;
-        }
-        if !without.is_empty() {
-            writeln!(f, "without = {without:?}")?;
-        }
-    }
-    for TimedPublish { at, delay_ns } in &setup.publishes {
-        let at = show_span(at.as_nanos());
-        let delay = show_span(*delay_ns);
-        writeln!(f, "\n[[broker.publish]]\nat = \"{at}\"\ndelay = \"{delay}\"")?;
-    }
-    for (at, step) in &setup.node_changes {
-        let change = match step {
-            NodeStep::Add(node) => format!("add = {node}"),
-            NodeStep::AddLearner(node) => format!("add_learner = {node}"),
-            NodeStep::Replace { node, by } => format!("replace = {node}\nby = {by}"),
-            NodeStep::Remove(node) => format!("remove = {node}"),
-        };
-        writeln!(f, "\n[[broker.node_changes]]\nat = \"{}\"\n{change}", show_span(at.as_nanos()))?;
-    }
-    for cron in &setup.schedules {
-        writeln!(f, "\n[[broker.schedules]]\ncron = \"{}\"\nzone = \"{}\"", cron.text(), cron.zone().name())?;
-    }
+    broker.groups = own.iter().map(|init| init.group).collect();
+    setup.groups.extend(own);
+    setup.groups.order_by_key(|init| init.group);
     Ok(())
 }
+
+/// Checks the brokers against the other tables.
+pub(super) fn check(setup: &Setup) -> Result<(), String> {
+    let Some(broker) = &setup.broker else { return Ok(()) };
+    let own = Vec::from_iter(setup.groups.iter().filter(|init| broker.groups.contains(&init.group)));
+    let catalogs = own.iter().filter(|init| init.kind == "catalog").count();
+    let partitions = own.iter().filter(|init| init.kind == "events" && init.archive.is_some()).count();
+    let may_grow = broker.placement.is_some() || !broker.node_changes.is_empty();
+    let has_two_operators =
+        |group: &GroupId| setup.has_node_changes_in(*group) && setup.changes_members_of(*group);
+    let problem = if catalogs != 1 || partitions == 0 || catalogs + partitions != broker.groups.len() {
+        "in `groups`, list one `catalog` group, and one or more `events` groups that have an archive"
+    } else if may_grow && own.iter().any(|init| init.voters != own[0].voters) {
+        "each of its groups must have the same voters"
+    } else if !may_grow && own.iter().any(|init| setup.nodes != init.voters) {
+        "every node must be a voter of each of its groups"
+    } else if own.len() == setup.groups.len() {
+        "add a [[group]] for the clients, which do not use those of the brokers"
+    } else if broker.groups.iter().any(has_two_operators) {
+        "`node_changes` chooses the members of its groups, so no [[change]] may"
+    } else if broker.has_ideal_log && (may_grow || !setup.plan.is_empty()) {
+        "with `ideal_log`, nothing checks the nodes; remove it, or their faults and changes"
+    } else {
+        return Ok(());
+    };
+    Err(format!("[broker]: {problem}"))
+}
+
+const ARCHIVE: Archiving = Archiving { chunk_bytes: 16 << 10, chunks_max: 1000 };

@@ -1,99 +1,72 @@
 //! The `[[change]]` tables of a scenario: membership changes and leadership transfers.
 
-use chronon_core::types::{GroupId, GroupInit, MembershipChange};
+use std::ops::Range;
 
-use super::error::Located;
-use super::fault_scope::FaultScope;
-use super::value::{Ns, Spanned};
-use super::within;
-use crate::config::GROUPS_MAX;
+use chronon_core::types::{MembershipChange, NodeId};
+use chronon_testbed::dialect::{Kind, Table};
+
+use super::forms::Scope;
 use crate::faults::changes::{Change, Wanted};
+use crate::time::WorldTime;
 
-/// A change that the simulated operator requests for a group.
-#[derive(Debug, serde::Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields, rename_all = "snake_case")]
-pub(super) enum ChangeShape {
-    /// Adds the node as a learner.
-    Add(MemberShape),
-    /// Promotes a learner to voter.
-    Promote(MemberShape),
-    /// Removes a member.
-    Remove(MemberShape),
-    /// Removes a voter and promotes a learner in the same change.
-    Replace(MemberShape),
-    /// Forced reconfiguration: declares one of two voters lost, so the other continues alone.
-    #[serde(alias = "outlive")]
-    ForceRemove(MemberShape),
-    /// Transfers leadership to a voter.
-    Lead(MemberShape),
+/// Returns the place of each change in the file.
+pub(super) fn keys(table: &mut Table<'_>, changes: &mut Vec<Change>, scope: &Scope) -> Vec<Range<usize>> {
+    let node = scope.nodes[0];
+    let first_group = scope.groups[0];
+    let kinds = [
+        (Wanted::Members(MembershipChange::AddLearner { node, address: String::new() }), "adds a learner"),
+        (Wanted::Members(MembershipChange::Promote { node }), "promotes a learner to voter"),
+        (Wanted::Members(MembershipChange::Remove { node }), "removes a member"),
+        (Wanted::Members(MembershipChange::Replace { node, by: node }), "replaces a voter with a learner"),
+        (
+            Wanted::Members(MembershipChange::Outlive { node }),
+            "declares one of two voters lost; the other goes on",
+        ),
+        (Wanted::Lead(node), "transfers leadership to a voter"),
+    ];
+    let kinds = kinds.map(|(what, meaning)| {
+        let blank = Change { at: WorldTime::ZERO, group: first_group, what };
+        Kind { name: kind_of(&blank), meaning, blank }
+    });
+    let mut spans = Vec::new();
+    let mut last_at = WorldTime::ZERO;
+    let keys = |table: &mut Table<'_>, change: &mut Change| {
+        table.required("at", scope.moment(), &mut change.at, "time of the change");
+        table.required("node", scope.node(), node_of(&mut change.what), "the affected node");
+        if let Wanted::Members(MembershipChange::Replace { by, .. }) = &mut change.what {
+            table.required("by", scope.node(), by, "the learner that becomes a voter");
+        }
+        table
+            .key("group", scope.group().or(first_group), &mut change.group, "the group id")
+            .usually("the first");
+        if table.is_sound() && std::mem::replace(&mut last_at, change.at) > change.at {
+            table.refuse("at", "this change is earlier than the previous one; list changes in time order");
+        }
+        spans.push(table.span_of(""));
+    };
+    table.choices("change", "membership changes and leadership transfers", changes, &kinds, kind_of, keys);
+    spans
 }
 
-#[derive(Debug, serde::Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub(super) struct MemberShape {
-    pub(super) at: Spanned<Ns>,
-    pub(super) node: Spanned<i64>,
-    /// The learner that replaces `node`.
-    pub(super) by: Option<Spanned<i64>>,
-    /// Defaults to the first group.
-    pub(super) group: Option<Spanned<i64>>,
-}
-
-/// Validates the changes and returns them in file order, which must also be time order.
-pub(super) fn changes(
-    shapes: &[Spanned<ChangeShape>],
-    scope: &FaultScope,
-    groups: &[GroupInit],
-) -> Result<Vec<Change>, Located> {
-    let mut changes: Vec<Change> = Vec::new();
-    for shape in shapes {
-        let (ChangeShape::Add(of)
-        | ChangeShape::Promote(of)
-        | ChangeShape::Remove(of)
-        | ChangeShape::Replace(of)
-        | ChangeShape::ForceRemove(of)
-        | ChangeShape::Lead(of)) = shape.get_ref();
-        let node = scope.node(&of.node)?;
-        let by = of.by.as_ref().map(|by| scope.node(by)).transpose()?;
-        let what = match (shape.get_ref(), by) {
-            (ChangeShape::Replace(_), Some(by)) => Wanted::Members(MembershipChange::Replace { node, by }),
-            (ChangeShape::Replace(_), None) => {
-                return Err(Located::at(
-                    shape.span(),
-                    "`replace` needs `by`, the learner that becomes a voter".to_owned(),
-                ));
-            }
-            (_, Some(_)) => {
-                return Err(Located::at(shape.span(), "`by` is only allowed in `replace`".to_owned()));
-            }
-            (ChangeShape::Add(_), None) => {
-                Wanted::Members(MembershipChange::AddLearner { node, address: String::new() })
-            }
-            (ChangeShape::Promote(_), None) => Wanted::Members(MembershipChange::Promote { node }),
-            (ChangeShape::Remove(_), None) => Wanted::Members(MembershipChange::Remove { node }),
-            (ChangeShape::ForceRemove(_), None) => Wanted::Members(MembershipChange::Outlive { node }),
-            (ChangeShape::Lead(_), None) => Wanted::Lead(node),
-        };
-        let group = match &of.group {
-            Some(group) => GroupId::new(within(group, 1, GROUPS_MAX, "group")?),
-            None => groups[0].group,
-        };
-        if !groups.iter().any(|init| init.group == group) {
-            return Err(Located::at(
-                shape.span(),
-                format!("there is no group {group}; use the id of a [[group]]"),
-            ));
-        }
-        let at = scope.moment(&of.at)?;
-        if changes.last().is_some_and(|last| last.at > at) {
-            return Err(Located::at(
-                of.at.span(),
-                "this change is earlier than the previous one; list changes in time order".to_owned(),
-            ));
-        }
-        changes.push(Change { at, group, what });
+fn kind_of(change: &Change) -> &'static str {
+    match change.what {
+        Wanted::Members(MembershipChange::AddLearner { .. }) => "add",
+        Wanted::Members(MembershipChange::Promote { .. }) => "promote",
+        Wanted::Members(MembershipChange::Remove { .. }) => "remove",
+        Wanted::Members(MembershipChange::Replace { .. }) => "replace",
+        Wanted::Members(MembershipChange::Outlive { .. }) => "force_remove",
+        Wanted::Lead(_) => "lead",
     }
-    Ok(changes)
+}
+
+fn node_of(wanted: &mut Wanted) -> &mut NodeId {
+    let (Wanted::Lead(node)
+    | Wanted::Members(
+        MembershipChange::AddLearner { node, .. }
+        | MembershipChange::Promote { node }
+        | MembershipChange::Remove { node }
+        | MembershipChange::Replace { node, .. }
+        | MembershipChange::Outlive { node },
+    )) = wanted;
+    node
 }

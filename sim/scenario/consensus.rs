@@ -1,50 +1,62 @@
 //! Chooses the protocols of a scenario, from its `consensus` keys or from what else it names.
 
-use std::num::NonZeroU64;
+use chronon_core::types::{GroupId, Protocol};
+use chronon_testbed::dialect::{Form, text};
+use serde_json::json;
 
-use chronon_core::types::Protocol;
-
-use super::error::Located;
 use super::expect::Expect;
-use super::shape::File;
 use crate::config::Setup;
 use crate::env::net::MessageKind;
 use crate::faults::plan::kind::FaultKind;
 
-/// Sets the protocols and the snapshot threshold of `setup`, whose groups and faults are complete.
+/// The value of a file's key `consensus`.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Choice {
+    Both,
+    Only(Protocol),
+}
+
+pub(super) fn protocol<'a>() -> Form<'a, Protocol> {
+    let read = |text: String| text.parse::<Protocol>().map_err(|error| error.to_string());
+    text().map(read, Protocol::to_string).named("vsr or raft").with_schema(json!({ "enum": ["vsr", "raft"] }))
+}
+
+pub(super) fn choice<'a>() -> Form<'a, Choice> {
+    let read = |text: String| match text.parse() {
+        Ok(protocol) => Ok(Choice::Only(protocol)),
+        Err(_) if text.trim().eq_ignore_ascii_case("both") => Ok(Choice::Both),
+        Err(_) => Err(format!("{text:?} is not a consensus protocol; use vsr, raft or both")),
+    };
+    let write = |choice: &Choice| {
+        if let Choice::Only(protocol) = choice { protocol.name() } else { "both" }.to_owned()
+    };
+    text().map(read, write).named("vsr, raft or both").with_schema(json!({ "enum": ["vsr", "raft", "both"] }))
+}
+
+/// Sets the protocols of `setup`, whose groups and faults are complete. `of_groups` has those that groups name.
 /// Returns true if the scenario is meant for both protocols; `setup` then runs VSR.
-pub(super) fn apply(file: &File, expect: &Expect, setup: &mut Setup) -> Result<bool, Located> {
-    setup.snapshot_threshold =
-        file.cluster.snapshot_threshold.and_then(|entries| NonZeroU64::new(entries.get().into()));
-    let first_of_group = file.group.iter().find_map(|group| group.consensus.as_ref());
-    let common = match (&file.consensus, first_of_group) {
-        (Some(word), _) if word.get_ref().trim().eq_ignore_ascii_case("both") => None,
-        (Some(word), _) => Some(word.get_ref().parse().map_err(|_| {
-            let what = format!("{:?} is not a consensus protocol; use vsr, raft or both", word.get_ref());
-            Located::at(word.span(), what)
-        })?),
-        (None, Some(_)) => Some(Protocol::Vsr),
-        (None, None) => implied(expect, setup),
+pub(super) fn apply(
+    choice: Option<Choice>,
+    of_groups: &[(GroupId, Protocol)],
+    expect: &Expect,
+    setup: &mut Setup,
+) -> Result<bool, String> {
+    let common = match (choice, of_groups) {
+        (Some(Choice::Only(protocol)), _) => protocol,
+        (Some(Choice::Both), []) => return Ok(true),
+        (Some(Choice::Both), _) => {
+            let what = "a group cannot choose its protocol in a file with `consensus = \"both\"`; remove one of the keys";
+            return Err(what.to_owned());
+        }
+        (None, []) if let Some(protocol) = implied(expect, setup) => protocol,
+        (None, []) => return Ok(true),
+        (None, _) => Protocol::Vsr,
     };
-    let Some(common) = common else {
-        let what = "a group cannot choose its protocol in a file with `consensus = \"both\"`; remove one of the keys";
-        return first_of_group.map_or(Ok(true), |word| Err(Located::at(word.span(), what.to_owned())));
-    };
-    for (place, init) in setup.groups.iter().enumerate() {
-        let protocol = match file.group.get(place).and_then(|group| group.consensus.as_ref()) {
-            Some(word) => word
-                .get_ref()
-                .parse::<Protocol>()
-                .map_err(|error| Located::at(word.span(), error.to_string()))?,
-            None => common,
-        };
-        setup.consensus.set(init.group, protocol);
-    }
-    match (raft_setting(setup), file.consensus.as_ref().or(first_of_group)) {
-        (Some(setting), Some(word)) if setup.consensus.are_all_vsr() => {
-            let what =
-                format!("`{setting}` only applies to Raft, but all groups run VSR; remove it or choose raft");
-            Err(Located::at(word.span(), what))
+    setup.groups.iter().for_each(|init| setup.consensus.set(init.group, common));
+    of_groups.iter().for_each(|(group, protocol)| setup.consensus.set(*group, *protocol));
+    match raft_setting(setup) {
+        Some(setting) if setup.consensus.are_all_vsr() => {
+            Err(format!("`{setting}` only applies to Raft, but all groups run VSR; remove it or choose raft"))
         }
         _ => Ok(false),
     }

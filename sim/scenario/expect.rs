@@ -1,14 +1,13 @@
 //! The `[expect]` table of a scenario: conditions that a run must meet in addition to the
 //! invariants.
 
-use std::fmt;
-
 use chronon_core::types::Protocol;
+use chronon_testbed::dialect::{self, Form, Table, flag, text, word};
+use serde_json::json;
 
-use super::error::Located;
-use super::shape::ExpectShape;
+use super::aliases::RENAMED;
+use super::forms::{large_count, span};
 use super::strikes::never_struck;
-use super::value::Spanned;
 use crate::config::{BrokerSetup, Setup};
 use crate::env::sink::Verdict;
 use crate::oracle::{EventFate, OF_THE_WORLD};
@@ -20,7 +19,7 @@ use crate::units::show_span;
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Expect {
     /// True if each fault must strike at least once.
-    all_faults: bool,
+    pub all_faults: Option<bool>,
     committed_min: u64,
     latency_ns_max: Option<u64>,
     unavailable_ns_max: Option<u64>,
@@ -51,48 +50,133 @@ pub(super) struct Expect {
     checks_min: Vec<(&'static str, u64)>,
 }
 
+impl Default for Expect {
+    fn default() -> Self {
+        Self {
+            all_faults: None,
+            committed_min: 1,
+            latency_ns_max: None,
+            unavailable_ns_max: None,
+            deliveries_min: 0,
+            deliveries_max: u64::MAX,
+            view_changes_min: 0,
+            view_changes_max: u64::MAX,
+            crashes_min: 0,
+            repeated_min: 0,
+            corruptions_min: 0,
+            halts_min: 0,
+            disk_bytes_max: u64::MAX,
+            entry_commands_min: 0,
+            stall: false,
+            marks: Vec::new(),
+            never: Vec::new(),
+            attempts_min: Vec::new(),
+            fates_min: Vec::new(),
+            checks_min: Vec::new(),
+        }
+    }
+}
+
+pub(super) fn table(file: &mut Table<'_>, expect: &mut Expect, is_beyond_budget: bool) {
+    file.table("expect", "conditions that the run must meet in addition to the invariants", |table| {
+        keys(table, expect);
+        if expect.stall && !is_beyond_budget {
+            let what = "stall = true requires `beyond_budget = true`; within the fault budget a stall is always a failure";
+            table.refuse("stall", what);
+        }
+        let Expect { view_changes_min: least, view_changes_max: most, .. } = expect;
+        if most < least {
+            let what = format!("view_changes_max is {most}, but must be at least view_changes_min, which is {least}");
+            table.refuse("view_changes_max", what);
+        }
+    });
+}
+
+fn keys(table: &mut Table<'_>, expect: &mut Expect) {
+    table
+        .key("all_faults", flag().optional(), &mut expect.all_faults, "each fault must strike at least once")
+        .usually("true, unless the seed is in quotes as in a saved file");
+    for (name, least, meaning) in [
+        ("committed_min", &mut expect.committed_min, "minimum acknowledged operations"),
+        (
+            "deliveries_min",
+            &mut expect.deliveries_min,
+            "minimum deliveries and webhook posts to the users of brokers",
+        ),
+        (
+            "view_changes_min",
+            &mut expect.view_changes_min,
+            "minimum elections; membership changes do not count",
+        ),
+        ("crashes_min", &mut expect.crashes_min, "minimum process crashes"),
+        ("repeated_min", &mut expect.repeated_min, "minimum operations that are sent again and answered"),
+        ("corruptions_min", &mut expect.corruptions_min, "minimum disk corruptions"),
+        ("halts_min", &mut expect.halts_min, "minimum nodes that halt after data loss"),
+        ("entry_commands_min", &mut expect.entry_commands_min, "minimum commands in the largest log entry"),
+    ] {
+        table.key(name, large_count(), least, meaning);
+    }
+    for (name, most, meaning) in [
+        ("deliveries_max", &mut expect.deliveries_max, "maximum deliveries and webhook posts"),
+        ("view_changes_max", &mut expect.view_changes_max, "maximum elections"),
+        ("disk_bytes_max", &mut expect.disk_bytes_max, "no node's data directory may grow beyond this size"),
+    ] {
+        table.key(name, large_count().or(u64::MAX), most, meaning).usually("no limit");
+    }
+    for (name, most, meaning) in [
+        (
+            "latency_max",
+            &mut expect.latency_ns_max,
+            "maximum time from a client's first attempt until its reply",
+        ),
+        (
+            "unavailable_max",
+            &mut expect.unavailable_ns_max,
+            "maximum time in which a group answers no waiting client",
+        ),
+    ] {
+        table.key(name, span().optional(), most, meaning).usually("no limit");
+    }
+    table.key(
+        "stall",
+        flag(),
+        &mut expect.stall,
+        "the cluster must end without progress; requires `beyond_budget`",
+    );
+    table.key(
+        "marks",
+        marks(),
+        &mut expect.marks,
+        "coverage marks that some node must reach; see `chronon-sim list`",
+    );
+    table.key("never", marks(), &mut expect.never, "coverage marks that no node may reach");
+    let verdicts = word("outcome", Verdict::WORDS).counts("{ refused = 1 }");
+    table.key("attempts_min", verdicts, &mut expect.attempts_min, "minimum side-effect attempts, by outcome");
+    let fates = word("outcome", EventFate::WORDS).counts("{ duplicate = 1 }");
+    table.key("fates_min", fates, &mut expect.fates_min, "minimum events and deliveries, by outcome");
+    let invariants = word("end-to-end invariant", OF_THE_WORLD.iter().map(|name| (*name, *name)));
+    table.key(
+        "checks_min",
+        invariants.counts("{ OneOwner = 1 }"),
+        &mut expect.checks_min,
+        "minimum checks of each",
+    );
+}
+
+fn marks<'a>() -> Form<'a, Vec<&'static str>> {
+    let read = |text: String| {
+        let mark = AnyMark::named(&text).map(AnyMark::text);
+        mark.ok_or_else(|| format!("there is no mark `{text}`; `chronon-sim list` shows all marks"))
+    };
+    let schema = json!({ "type": "string", "examples": Vec::from_iter(AnyMark::all().map(AnyMark::text)) });
+    text().map(read, |mark| (*mark).to_owned()).with_schema(schema).list("[text]")
+}
+
 impl Expect {
-    /// Validates the table. A stall may be expected only if the run exceeds its fault budget.
-    pub(super) fn read(shape: ExpectShape, beyond_budget: bool) -> Result<Self, Located> {
-        if let Some(stall) = shape.stall.as_ref().filter(|stall| *stall.get_ref() && !beyond_budget) {
-            let what = "stall = true requires `beyond_budget = true`; within the fault budget a stall is \
-                        always a failure";
-            return Err(Located::at(stall.span(), what.to_owned()));
-        }
-        let least = shape.view_changes_min.unwrap_or(0);
-        if let Some(most) = shape.view_changes_max.as_ref().filter(|most| *most.get_ref() < least) {
-            let what = format!(
-                "view_changes_max is {}, but must be at least view_changes_min, which is {least}",
-                most.get_ref()
-            );
-            return Err(Located::at(most.span(), what));
-        }
-        Ok(Self {
-            all_faults: shape.all_faults.unwrap_or_default(),
-            committed_min: shape.committed_min.unwrap_or(1),
-            latency_ns_max: shape.latency_max.map(|span| span.0),
-            unavailable_ns_max: shape.unavailable_max.map(|span| span.0),
-            deliveries_min: shape.deliveries_min.unwrap_or(0),
-            deliveries_max: shape.deliveries_max.unwrap_or(u64::MAX),
-            view_changes_min: least,
-            view_changes_max: shape.view_changes_max.map_or(u64::MAX, Spanned::into_inner),
-            crashes_min: shape.crashes_min.unwrap_or(0),
-            repeated_min: shape.repeated_min.unwrap_or(0),
-            corruptions_min: shape.corruptions_min.unwrap_or(0),
-            halts_min: shape.halts_min.unwrap_or(0),
-            disk_bytes_max: shape.disk_bytes_max.unwrap_or(u64::MAX),
-            entry_commands_min: shape.entry_commands_min.unwrap_or(0),
-            stall: shape.stall.is_some_and(Spanned::into_inner),
-            marks: shape.marks.iter().map(mark).collect::<Result<_, _>>()?,
-            never: shape.never.iter().map(mark).collect::<Result<_, _>>()?,
-            attempts_min: shape.attempts_min.into_iter().map(|(word, least)| (word.0, least)).collect(),
-            checks_min: shape
-                .checks_min
-                .iter()
-                .map(|(name, least)| Ok((invariant(name)?, *least)))
-                .collect::<Result<_, Located>>()?,
-            fates_min: shape.fates_min.into_iter().map(|(word, least)| (word.0, least)).collect(),
-        })
+    /// Returns the table as it follows a saved run, or nothing if all values are defaults.
+    pub(super) fn text(&self) -> String {
+        let describe = |mut expect| dialect::describe(RENAMED, |file| table(file, &mut expect, true));
+        describe(self.clone()).text(&describe(Self::default()))
     }
 
     /// Returns true if the table names a coverage mark of `protocol`.
@@ -116,7 +200,7 @@ impl Expect {
         let checks = report.counts.iter().find(|(invariant, _)| *invariant == "PayloadIntact");
         let deliveries = checks.map_or(0, |(_, count)| count);
         let mut note = |key: &str, what: String| unmet.push(Unmet { key: key.to_owned(), what });
-        let missed = if self.all_faults { never_struck(config, report) } else { Vec::new() };
+        let missed = if self.all_faults == Some(true) { never_struck(config, report) } else { Vec::new() };
         if !missed.is_empty() {
             let remedy = "change the fault, or allow this with `all_faults = false` in [expect]";
             note("all_faults", format!("{}; {remedy}", missed.join("; ")));
@@ -219,50 +303,6 @@ impl Expect {
     }
 }
 
-/// Writes an `[expect]` table that parses to the same value, or nothing if all values are defaults.
-impl fmt::Display for Expect {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The table follows a saved run, in which `all_faults` is off by default.
-        let mut lines = Vec::from_iter(self.all_faults.then(|| "all_faults = true".to_owned()));
-        for (key, value, usual) in [
-            ("committed_min", self.committed_min, 1),
-            ("deliveries_min", self.deliveries_min, 0),
-            ("deliveries_max", self.deliveries_max, u64::MAX),
-            ("view_changes_min", self.view_changes_min, 0),
-            ("view_changes_max", self.view_changes_max, u64::MAX),
-            ("crashes_min", self.crashes_min, 0),
-            ("repeated_min", self.repeated_min, 0),
-            ("corruptions_min", self.corruptions_min, 0),
-            ("halts_min", self.halts_min, 0),
-            ("disk_bytes_max", self.disk_bytes_max, u64::MAX),
-            ("entry_commands_min", self.entry_commands_min, 0),
-        ] {
-            lines.extend((value != usual).then(|| format!("{key} = {value}")));
-        }
-        for (key, most) in
-            [("latency_max", self.latency_ns_max), ("unavailable_max", self.unavailable_ns_max)]
-        {
-            lines.extend(most.map(|ns| format!("{key} = \"{}\"", show_span(ns))));
-        }
-        lines.extend(self.stall.then(|| "stall = true".to_owned()));
-        for (key, marks) in [("marks", &self.marks), ("never", &self.never)] {
-            let marks = toml::Value::from(marks.clone());
-            lines.extend((marks != toml::Value::Array(Vec::new())).then(|| format!("{key} = {marks}")));
-        }
-        let attempts = self.attempts_min.iter().map(|(verdict, least)| (verdict.word(), *least));
-        let fates = self.fates_min.iter().map(|(fate, least)| (fate.word(), *least));
-        for (key, least) in [
-            ("attempts_min", attempts.collect::<Vec<_>>()),
-            ("fates_min", fates.collect()),
-            ("checks_min", self.checks_min.clone()),
-        ] {
-            let words: Vec<String> = least.iter().map(|(word, least)| format!("{word} = {least}")).collect();
-            lines.extend((!words.is_empty()).then(|| format!("{key} = {{ {} }}", words.join(", "))));
-        }
-        if lines.is_empty() { Ok(()) } else { write!(f, "\n[expect]\n{}\n", lines.join("\n")) }
-    }
-}
-
 /// Returns true if a user of the brokers would see a delivery or a post.
 fn has_receiver(setup: &BrokerSetup) -> bool {
     let consumers = setup.fast + setup.slow + setup.vanishing + setup.workers;
@@ -272,18 +312,4 @@ fn has_receiver(setup: &BrokerSetup) -> bool {
         || setup.webhook
         || setup.customer
         || !setup.schedules.is_empty()
-}
-
-/// Looks up a coverage mark by its text.
-fn mark(text: &Spanned<String>) -> Result<&'static str, Located> {
-    AnyMark::named(text.get_ref()).map(AnyMark::text).ok_or_else(|| {
-        let what = format!("there is no mark `{}`; `chronon-sim list` shows all marks", text.get_ref());
-        Located::at(text.span(), what)
-    })
-}
-
-fn invariant(name: &str) -> Result<&'static str, Located> {
-    OF_THE_WORLD.iter().copied().find(|known| *known == name).ok_or_else(|| {
-        Located::nowhere(format!("checks_min: {name:?} is not an end-to-end invariant, such as OneOwner"))
-    })
 }

@@ -18,9 +18,8 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use chronon_core::collections::sorted::Order as _;
+use chronon_testbed::dialect::Mistake;
 use toml::Spanned;
-
-use super::error::Located;
 
 /// The content of a folder's index. A folder without one has the empty default.
 #[derive(Debug, Default, serde::Deserialize)]
@@ -89,13 +88,13 @@ impl Index {
         Self::parse(&text).map_err(|error| error.show(&path.display().to_string(), &text))
     }
 
-    fn parse(text: &str) -> Result<Self, Located> {
-        let index: Self = toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
+    fn parse(text: &str) -> Result<Self, Mistake> {
+        let index: Self = toml::from_str(text).map_err(|error| Mistake::of_toml(&error, text))?;
         for path in index.folders.iter().chain(index.moved.values()) {
             if !path.get_ref().components().all(|part| matches!(part, Component::Normal(_))) {
                 let what =
                     "the path must be relative to the scenario index file's folder, without `.` or `..`";
-                return Err(Located::at(path.span(), what.to_owned()));
+                return Err(Mistake::at(path.span(), what.to_owned()));
             }
         }
         Ok(index)

@@ -31,6 +31,8 @@ pub mod agenda;
 pub mod check;
 pub mod checker;
 mod commands;
+#[doc(hidden)]
+pub mod dialect;
 pub mod env;
 #[cfg(feature = "exec")]
 #[doc(hidden)]

@@ -274,8 +274,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let words = Words::new(W::describe, &config.groups);
         let trace = Trace::new(&config.nodes, &config.client_ids(), lines).with_words(words.clone());
         let tally = Tally { beyond_budget: u64::from(config.beyond_budget), ..Tally::default() };
-        let execution =
-            |init| Execution::new(application.clone(), workload.invariant(init), words.clone(), init, &config);
+        let execution = |init| {
+            Execution::new(application.clone(), workload.invariant(init), words.clone(), init, &config)
+        };
         let executions = config.groups.iter().map(execution).collect();
         let memberships = config.groups.iter().map(Memberships::new).collect();
         let brokers = config.broker.as_ref().map(|setup| Brokers::new(setup, &config.groups, &config.nodes));

@@ -133,8 +133,38 @@ fn a_scenario_that_is_saved_again_is_the_same_run() {
 #[test]
 fn an_unknown_key_is_reported_with_its_position_and_a_hint() {
     let error = refuse("name = \"a\"\nlength = \"1s\"\n[cluster]\nnods = 3\n");
-    assert!(error.starts_with("a.toml:4:1: unknown field `nods`"), "{error}");
+    assert!(error.starts_with("a.toml:4:1: unknown key `nods`"), "{error}");
     assert!(error.contains("did you mean `nodes`?") && error.contains("\n  nods = 3\n"), "{error}");
+}
+
+#[test]
+fn the_words_of_other_tools_get_their_suggestions_at_once() {
+    let text = "name = 'a'\nlength = '9s'\nfaults = []\ncluster = { nodes = 3, latency = '40ms' }\nfault = [\n\
+                { crash = { at = '1s', nodes = [1], for = '1s' } },\n{ partition = { at = '2s' } }]";
+    let error = refuse(text);
+    let messages = Vec::from_iter(error.lines().filter_map(|line| line.split_once("unknown ")).map(|(_, rest)| rest));
+    let expected = [
+        "key `faults`; did you mean `fault`?",
+        "key `latency`; did you mean `delay` or `disk_write` or `disk_read` or `disk_barrier`?",
+        "key `nodes`; did you mean `node`?",
+        "key `for`; did you mean `down`?",
+        "fault `partition`; did you mean `cut`?",
+    ];
+    assert_eq!(messages, expected);
+}
+
+#[test]
+fn a_fault_may_name_several_nodes() {
+    let plan = parse("[[fault]]\ncrash = { at = '1s', node = [3, 1], down = '1s' }").config.plan;
+    let crash = |node| FaultKind::Crash { node: NodeId::new(node), down_ns: SECOND };
+    assert_eq!(Vec::from_iter(plan.into_iter().map(|fault| fault.what)), [crash(3), crash(1)]);
+}
+
+#[test]
+fn a_bare_broker_table_suits_a_placed_cluster_of_any_size() {
+    let text = "name = 'a'\nlength = '9s'\ncluster = { nodes = 9 }\n[broker]\n[placement]";
+    let setup = Scenario::parse(text, standard::simulation().kinds()).expect("a scenario").run_config();
+    assert!(setup.groups.iter().all(|init| init.voters.len() == 3), "{:?}", setup.groups);
 }
 
 #[test]
@@ -167,7 +197,7 @@ fn a_missing_event_fate_fails_the_run() {
     let missed = run("acknowledged = 1").expect("nobody consumes");
     assert!(missed.contains("0 events or deliveries with outcome `acknowledged`"), "{missed}");
     let error = refuse(&format!("{HEAD}{}", expecting("forgotten = 1")));
-    assert!(error.contains("unknown variant `forgotten`") && error.contains("`duplicate`"), "{error}");
+    assert!(error.contains("unknown outcome `forgotten`") && error.contains("duplicate"), "{error}");
 }
 
 #[test]
@@ -212,15 +242,15 @@ fn impossible_faults_are_refused_with_their_position() {
         ("crash = { at = \"1s\", node = 4, down = \"1s\" }", "there is no node 4; the nodes are 1, 2, 3"),
         ("crash = { at = \"20s\", node = 1, down = \"1s\" }", "the scenario's length is 20"),
         ("crash = { at = \"1s\", node = 1, down = \"1 moon\" }", "`1 moon` is not a span"),
-        ("crash = { at = \"1s\", node = 1 }", "missing field `down`"),
+        ("crash = { at = \"1s\", node = 1 }", "`crash` needs the key `down`"),
         ("crsh = { at = \"1s\", node = 1, down = \"1s\" }", "did you mean `crash`?"),
         ("cut = { at = \"1s\", for = \"1s\", from = [1], to = [1] }", "is in both `from` and `to`"),
         ("cut = { at = \"1s\", for = \"1s\", from = [\"c9\"] }", "no client 9"),
         ("cut = { at = \"1s\", for = \"1s\", from = [\"x\"] }", "a node id"),
         ("lossy = { at = \"1s\", for = \"1s\", from = [1], share = 1.5 }", "0.0 to 1.0"),
         ("drop = { at = \"1s\", for = \"1s\", kind = \"prepares\" }", "did you mean `prepare`?"),
-        ("crash_at_disk_op = { at = \"1s\", node = 1, nth = 0, down = \"1s\" }", "disk operation 0"),
-        ("disk_stall = { at = \"1s\", node = 1, for = \"1s\", every = \"0s\" }", "more than 20000 times"),
+        ("crash_at_disk_op = { at = \"1s\", node = 1, nth = 0, down = \"1s\" }", "0: 1 to 4294967295"),
+        ("disk_stall = { at = \"1s\", node = 1, for = \"1s\", every = \"0s\" }", "0s: 1ns to 8760h"),
         ("pause = { at = \"1s\", node = 1, for = \"1s\", every = \"1us\" }", "more than 20000 times"),
         ("clock_jump = { at = \"1s\", node = 1, by = \"--1s\" }", "is negative"),
         ("clog = { at = \"1s\", for = \"1s\", links = [\"1-2\"] }", "`1-2` is not a link"),
@@ -277,7 +307,7 @@ fn a_fault_with_every_repeats_until_the_end() {
 fn invalid_syntax_and_impossible_clusters_are_refused() {
     let cases = [
         ("name = ", "a.toml:1:8"),
-        ("name = \"a\"\nlength = \"1s\"\n[cluster]\nnodes = 8\n", "nodes 8: 1 to 7 are allowed"),
+        ("name = \"a\"\nlength = \"1s\"\n[cluster]\nnodes = 8\n", "8: 1 to 7 are allowed"),
         ("name = \"a\"\nlength = \"1s\"\n[cluster]\nnodes = 3\natomic_unit = 100\n", "512 or 4096"),
         (
             "name = \"a\"\nlength = \"1s\"\n[cluster]\nnodes = 3\n[[group]]\nkind = \"bnk\"\n",
@@ -435,7 +465,7 @@ fn a_change_that_needed_no_request_is_reported() {
 #[test]
 fn unusable_settings_are_refused_with_their_position() {
     for (rest, expected) in [
-        ("batch_bytes = 1", "a.toml:6:15: batch_bytes 1: 8228 to 4294967295 are allowed"),
+        ("batch_bytes = 1", "a.toml:6:15: 1: 8228 to 4294967295 are allowed"),
         ("command_bytes = 1", "a.toml:6:17: 1: 512 to 4294967295 are allowed"),
         ("heartbeat = \"0s\"", "a.toml:6:13: 0s: 1ms to 8760h are allowed"),
         ("primary_silence = \"0s\"", "1ms to 8760h are allowed"),
@@ -443,7 +473,7 @@ fn unusable_settings_are_refused_with_their_position() {
         ("[clients]\nresend = \"0s\"", "a.toml:7:10: 0s: 1ms to 8760h are allowed"),
         ("[events]\nbatch = 4294967295", "a.toml:7:9: 4294967295: 1 to 65536 are allowed"),
         ("[[fault]]\ncut = { at = \"1s\", for = \"0s\", from = [1] }", "0s: 1ns to 8760h are allowed"),
-        ("[[fault]]\ncut = { at = \"1s\", for = \"1s\", from = [] }", "a.toml:7:14: `from` is empty"),
+        ("[[fault]]\ncut = { at = \"1s\", for = \"1s\", from = [] }", "a.toml:7:39: `from` is empty"),
         (
             "[expect]\nview_changes_min = 2\nview_changes_max = 1",
             "a.toml:8:20: view_changes_max is 1, but must be at least view_changes_min, which is 2",

@@ -49,7 +49,7 @@ fn a_bad_link_is_named() {
         ("from = [1], to = [1, 2], delay = '1ms'", "node 1 is in both"),
         ("from = [1, 1], to = [2], delay = '1ms'", "nodes 1 and 2 have a delay already"),
         ("from = [], to = [2], delay = '1ms'", "needs nodes in both"),
-        ("from = [1], to = [2], delay = '40s'", "at most 10s"),
+        ("from = [1], to = [2], delay = '40s'", "to 10s are allowed"),
     ] {
         let error = parse(&format!("link = [{{ {link} }}]")).unwrap_err();
         assert!(error.starts_with("a.toml:4:") && error.contains(cause), "{error}");

@@ -23,12 +23,12 @@ use std::path::{Component, Path, PathBuf};
 
 use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::types::Protocol;
+use chronon_testbed::dialect::Mistake;
 use chronon_testbed::input::Limit;
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::faults::{faults, result_name, scenario_name};
-use crate::scenario::error::Located;
 use crate::scenario::files::toml_files;
 use crate::search::consensus_text;
 
@@ -122,11 +122,11 @@ impl Mutant {
     pub fn load(path: &Path) -> Result<Self, String> {
         let text = Limit::TOML.read_text(path).map_err(|error| format!("{}: {error}", path.display()))?;
         let read = || {
-            let shape: Shape = toml::from_str(&text).map_err(|error| Located::of_toml(&error, &text))?;
+            let shape: Shape = toml::from_str(&text).map_err(|error| Mistake::of_toml(&error, &text))?;
             check(&shape, path)?;
             Ok(shape)
         };
-        let shape = read().map_err(|error: Located| error.show(&path.display().to_string(), &text))?;
+        let shape = read().map_err(|error: Mistake| error.show(&path.display().to_string(), &text))?;
         Ok(Self {
             name: shape.name.into_inner(),
             fault: result_name(shape.fault.get_ref()),
@@ -150,7 +150,7 @@ impl Mutant {
     /// An edit's file is unreadable, or its `find` text does not occur exactly once or overlaps
     /// another.
     pub fn planted(&self, root: &Path) -> Result<Vec<(String, String)>, String> {
-        let planted = || -> Result<Vec<(String, String)>, Located> {
+        let planted = || -> Result<Vec<(String, String)>, Mistake> {
             let mut files: Vec<&str> = self.edits.iter().map(|edit| edit.file.get_ref().as_str()).collect();
             files.order();
             files.dedup();
@@ -160,11 +160,11 @@ impl Mutant {
     }
 
     /// Applies the edits of one file. Each `find` is matched against the original text.
-    fn planted_in(&self, root: &Path, file: &str) -> Result<String, Located> {
+    fn planted_in(&self, root: &Path, file: &str) -> Result<String, Mistake> {
         let mut text = None;
         let mut places = Vec::new();
         for edit in self.edits.iter().filter(|edit| edit.file.get_ref() == file) {
-            let unreadable = |error| Located::at(edit.file.span(), format!("{file}: {error}"));
+            let unreadable = |error| Mistake::at(edit.file.span(), format!("{file}: {error}"));
             if text.is_none() {
                 text = Some(fs::read_to_string(root.join(file)).map_err(unreadable)?);
             }
@@ -175,7 +175,7 @@ impl Mutant {
                     "the text to find occurs {} times in {file}, but must occur exactly once",
                     found.len()
                 );
-                return Err(Located::at(edit.find.span(), what));
+                return Err(Mistake::at(edit.find.span(), what));
             };
             places.push((at, edit));
         }
@@ -186,7 +186,7 @@ impl Mutant {
         for (at, edit) in places {
             if at < end {
                 let what = format!("the text to find overlaps that of another edit of {file}");
-                return Err(Located::at(edit.find.span(), what));
+                return Err(Mistake::at(edit.find.span(), what));
             }
             result.push_str(&source[end..at]);
             result.push_str(edit.replace.get_ref());
@@ -212,8 +212,8 @@ fn files_in(folder: &Path) -> Result<Vec<PathBuf>, String> {
 }
 
 /// Validates everything that does not depend on the source tree.
-fn check(shape: &Shape, path: &Path) -> Result<(), Located> {
-    let refuse = |span, what: String| Err(Located::at(span, what));
+fn check(shape: &Shape, path: &Path) -> Result<(), Mistake> {
+    let refuse = |span, what: String| Err(Mistake::at(span, what));
     let stem = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
     if shape.name.get_ref() != stem {
         return refuse(shape.name.span(), format!("the name must equal the file name, `{stem}`"));
@@ -247,7 +247,7 @@ fn check(shape: &Shape, path: &Path) -> Result<(), Located> {
         return refuse(seeds.span(), "`seeds` must be at least 1".to_owned());
     }
     if shape.edit.is_empty() {
-        return Err(Located::nowhere("at least one [[edit]] is needed".to_owned()));
+        return Err(Mistake::nowhere("at least one [[edit]] is needed".to_owned()));
     }
     for edit in &shape.edit {
         let file = Path::new(edit.file.get_ref());
@@ -392,7 +392,7 @@ mod tests {
                 "twice.toml:3:9: there is no fault `noon`; the faults are crash, ",
             ),
             (HEAD.replace("'w'", "' '") + &edit("one", "x"), "twice.toml:4:8: this must not be empty"),
-            (format!("{HEAD}sead = 1\n{}", edit("one", "x")), "twice.toml:5:1: unknown field `sead`"),
+            (format!("{HEAD}sead = 1\n{}", edit("one", "x")), "twice.toml:5:1: unknown key `sead`"),
             (format!("{HEAD}equivalent = true\n{}", edit("one", "x")), "twice.toml:5:14: `why` is missing"),
             (format!("{HEAD}why = 'y'\n{}", edit("one", "x")), "twice.toml:5:7: `why` is only allowed with"),
             (format!("{HEAD}seeds = 0\n{}", edit("one", "x")), "twice.toml:5:9: `seeds` must be at least 1"),

@@ -17,6 +17,7 @@
 use std::path::Path;
 
 use chronon_core::types::Mark;
+use chronon_testbed::dialect::Mistake;
 use chronon_testbed::input::Limit;
 use chronon_testbed::search::swarm::KnownFailure;
 use serde::Deserialize;
@@ -24,7 +25,6 @@ use toml::Spanned;
 
 use crate::record::marks::AnyMark;
 use crate::run::CauseKey;
-use crate::scenario::error::Located;
 
 /// The known failures and unreachable marks.
 #[derive(Clone, Default, Eq, PartialEq)]
@@ -60,15 +60,15 @@ impl Known {
         Self::read(&text).map_err(|mistake| mistake.show(&path.display().to_string(), &text))
     }
 
-    fn read(text: &str) -> Result<Self, Located> {
+    fn read(text: &str) -> Result<Self, Mistake> {
         let File { failure: failures, mark } =
-            toml::from_str(text).map_err(|error| Located::of_toml(&error, text))?;
+            toml::from_str(text).map_err(|error| Mistake::of_toml(&error, text))?;
         let marks = mark.into_iter().map(|MarkShape { text, why }| {
             let known = AnyMark::named(text.get_ref());
             let what = || {
                 format!("`{}` is not a coverage mark: the `list` command prints all marks", text.get_ref())
             };
-            known.map(|mark| (mark, why)).ok_or_else(|| Located::at(text.span(), what()))
+            known.map(|mark| (mark, why)).ok_or_else(|| Mistake::at(text.span(), what()))
         });
         Ok(Self { failures, marks: marks.collect::<Result<_, _>>()? })
     }

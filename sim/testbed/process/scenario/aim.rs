@@ -55,6 +55,15 @@ impl RoleKind {
         }
     }
 
+    /// Also takes the names that VSR has for the roles.
+    pub fn named(name: &str) -> Option<Self> {
+        match name {
+            "primary" => Some(Self::Leader),
+            "backup" => Some(Self::Follower),
+            _ => Self::ALL.into_iter().find(|role| role.word() == name),
+        }
+    }
+
     /// Returns the kind and the term of a role.
     pub fn split(role: Role) -> (Self, u64) {
         match role {

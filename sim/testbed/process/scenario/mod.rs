@@ -6,7 +6,11 @@
 mod aim;
 mod draw;
 mod fault;
+mod fault_keys;
 mod file;
+mod former_dialect;
+
+use std::ops::RangeInclusive;
 
 use super::io::Call;
 use super::settings::{Links, Settings};
@@ -19,7 +23,6 @@ use crate::time::SECOND;
 pub(super) use aim::{Aim, Moment, RoleKind};
 pub(super) use fault::{Action, FAULT_WORDS, Fault};
 pub(super) use file::FILE_BYTES_MAX;
-pub(crate) use file::within;
 
 /// A run's description. It comes from a seed or a file, and [`Scenario::to_toml`] saves it.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -132,6 +135,17 @@ pub(crate) fn one_of(noun: &str, name: &str, known: &[&str]) -> Result<(), Strin
         [] => Err(format!("unknown {noun} `{name}`; this process declares none")),
         _ => Err(format!("unknown {noun} `{name}`; expected one of {}", known.join(", "))),
     }
+}
+
+pub(crate) fn within<T: PartialOrd + std::fmt::Display>(
+    key: &str,
+    value: T,
+    range: RangeInclusive<T>,
+) -> Result<T, String> {
+    if range.contains(&value) {
+        return Ok(value);
+    }
+    Err(format!("{key} is {value}; {} to {} are allowed", range.start(), range.end()))
 }
 
 const RESET_NEEDS_ORDER: &str = "the fault `reset` needs ordered links; remove it, or set Settings::links";

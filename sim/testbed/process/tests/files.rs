@@ -55,37 +55,61 @@ fn a_saved_scenario_is_read_back_exactly() {
 
 #[test]
 fn an_invalid_file_is_refused_with_its_cause() {
-    let fault = |text: &str| format!("faults = [\n{{ {text} }}]");
-    let request = r#"{ id = 1, at = "1s", node = 1, call = "read" }"#;
+    let fault = |text: &str| format!("fault = [\n{{ {text} }}]");
+    let request = "{ id = 1, at = '1s', node = 1, call = 'read' }";
     let cases = [
-        ("lenght = \"1s\"".to_owned(), "unknown field `lenght`"),
-        ("length = \"2h\"".to_owned(), "`length` is 2h; 1ms to 3600s are allowed"),
-        ("options = [\"slow\"]".to_owned(), "unknown option `slow`; expected one of no-sync"),
-        ("ignore = [\"Heals\"]".to_owned(), "unknown invariant `Heals`; this process declares none"),
-        (fault(r#"flood = { at = "1s" }"#), "line 3: unknown fault `flood`"),
-        (fault(r#"crash = { at = "1s", nodes = [1] }"#), "`crash` needs the key `for`"),
-        (fault(r#"crash = { at = "1s", nodes = [4], for = "1s" }"#), "a node is 4; 1 to 3 are allowed"),
-        (fault(r#"crash = { at = "1s", nodes = [1], for = "1s", count = 2 }"#), "`crash` takes no `count`"),
-        (fault(r#"crash = { at = "11s", nodes = [1], for = "1s" }"#), "it must be before `length`, 10s"),
-        (fault(r#"cut = { at = "1s", from = 1, to = 1, for = "1s" }"#), "none twice"),
-        (fault(r#"repeat = { at = "1s", from = 1, to = 2, sent = "2s", count = 1 }"#), "`sent` is 2s"),
-        (fault(r#"reset = { at = "1s", from = 1, to = 2 }"#), "`reset` needs ordered links"),
-        (
-            fault(r#"kill = { at = "1s", role = "boss", for = "1s" }"#),
-            "unknown role `boss`; expected one of leader",
-        ),
-        (fault(r#"kill = { at = "1s", when = "soon", for = "1s" }"#), "unknown moment `soon`"),
-        (fault(r#"kill = { at = "1s", mark = "m", for = "1s" }"#), "unknown mark `m`"),
-        (fault(r#"kill = { at = "1s", mark = "m", when = "after_sync" }"#), "both `when` and `mark`"),
-        (fault(r#"cut = { at = "1s", from = 1, to = 2, role = "leader", for = "1s" }"#), "takes no `role`"),
-        (r#"forks = [{ step = 2, branch = "1" }, { step = 1, branch = "1" }]"#.to_owned(), "in order"),
-        (format!("requests = [{request}, {request}]"), "two requests have the id 1"),
-        (format!("requests = [{}]", request.replace(" }", ", value = \"1.5\" }")), "1.5 is not a signed"),
+        ("lenght = '1s'".to_owned(), "unknown key `lenght`; did you mean `length`?"),
+        ("length = '2h'".to_owned(), "2h: 1ms to 1h are allowed"),
+        ("options = ['slow']".to_owned(), "unknown option `slow`; expected one of no-sync"),
+        ("ignore = ['Heals']".to_owned(), "unknown invariant `Heals`; there are none"),
+        (fault("flood = { at = '1s' }"), "line 3: unknown fault `flood`"),
+        (fault("stall = { at = '1s' }"), "did you mean `disk_stall`?"),
+        (fault("crash = { at = '1s', node = 1 }"), "`crash` needs the key `down`"),
+        (fault("crash = { at = '1s', down = '1s' }"), "name at least one in `node`"),
+        (fault("crash = { at = '1s', node = [4], down = '1s' }"), "there is no node 4"),
+        (fault("crash = { at = '1s', node = [1, 'leader'], down = '1s' }"), "a role stands alone"),
+        (fault("crash = { at = '1s', node = 1, down = '1s', count = 2 }"), "`count` needs `role`"),
+        (fault("crash = { at = '11s', node = 1, down = '1s' }"), "the scenario's length is 10s"),
+        (fault("crash = { at = '1s', node = 1, down = '1s', every = '1ns' }"), "at most 10000 faults"),
+        (fault("cut = { at = '1s', from = [1], to = [1], for = '1s' }"), "none twice"),
+        (fault("cut = { at = '1s', from = [1], to = [2], role = 'leader', for = '1s' }"), "unknown key `role`"),
+        (fault("lossy = { at = '1s', from = [1], share = 0.001, for = '1s' }"), "in steps of 0.01"),
+        (fault("repeat = { at = '1s', from = 1, to = 2, sent = '2s', count = 1 }"), "2s: 0ns to 1s"),
+        (fault("reset = { at = '1s', from = 1, to = 2 }"), "`reset` needs ordered links"),
+        (fault("kill = { at = '1s', role = 'boss', down = '1s' }"), "unknown role `boss`; expected one of leader"),
+        (fault("kill = { at = '1s', when = 'soon', down = '1s' }"), "unknown moment `soon`"),
+        (fault("kill = { at = '1s', mark = 'm', down = '1s' }"), "unknown mark `m`"),
+        ("fork = [{ step = 2, branch = 1 }, { step = 1, branch = 1 }]".to_owned(), "in order"),
+        (format!("request = [{request}, {request}]"), "two requests have the id 1"),
+        (format!("request = [{}]", request.replace(" }", ", value = '1.5' }")), "1.5 is not a signed"),
     ];
     for (text, expected) in cases {
-        let error = testbed::<Register>().parse(&format!("nodes = 3\n{text}")).expect_err(&text).to_string();
+        let error = testbed::<Register>().parse(&format!("cluster.nodes = 3\n{text}")).expect_err(&text).to_string();
         assert!(error.contains(expected), "{text}: {error}");
     }
+}
+
+#[test]
+fn a_file_of_the_former_dialect_describes_the_same_run() {
+    let former = "nodes = 3\nsync = '2ms'\nloss_ppm = 12345\nforks = [{ step = 2, branch = '1' }]\nfaults = [
+        { crash = { at = '1s', nodes = [1, 2], for = '1ms' } },
+        { partition = { at = '2s', role = 'leader', for = '1s' } },
+        { stall = { at = '2s', nodes = [1, 3], role = 'follower', for = '1s' } },
+        { loss = { at = '3s', from = 1, to = 2, percent = 7, for = '1s' } },
+        { delay = { at = '4s', from = 1, to = 2, for = '1s' } },
+        { delay = { at = '4s', from = 2, to = 1, for = '1s' } },
+        { pause = { at = '5s', nodes = [3], for = '1s' } },
+        { pause = { at = '8s', nodes = [3], for = '1s' } }]";
+    let current = "cluster = { nodes = 3, disk_barrier = '2ms', loss = 0.012345 }
+        fork = [{ step = 2, branch = 1 }]\nfault = [
+        { crash = { at = '1s', node = [1, 2], down = '1ms' } },
+        { cut = { at = '2s', from = ['primary'], for = '1s' } },
+        { disk_stall = { at = '2s', node = [1, 3], role = 'follower', for = '1s' } },
+        { lossy = { at = '3s', from = [1], to = [2], one_way = true, share = 0.07, for = '1s' } },
+        { clog = { at = '4s', from = [1], to = [2], for = '1s' } },
+        { pause = { at = '5s', node = 3, for = '1s', every = '3s' } }]";
+    let [former, current] = [former, current].map(|text| testbed::<Register>().parse(text).expect(text));
+    assert_eq!((former.faults(), &former), (8, &current));
 }
 
 #[test]
