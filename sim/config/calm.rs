@@ -1,7 +1,7 @@
 //! The trials of the calm phase, and the seeds that have them.
 
 use super::Setup;
-use crate::random::{Purpose, Randomness};
+use crate::random::{Draw, Purpose, Randomness};
 
 /// A part of the calm phase, which follows once the brokers owe their other users nothing.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -45,35 +45,37 @@ impl CalmTrial {
 }
 
 impl Setup {
-    /// Gives a third of the seeds with brokers a rest, and those with few nodes a trial with tenants.
+    /// Gives a third of the whole clusters a rest, and those with few nodes a trial with tenants.
     pub(super) fn draw_calm(&mut self) {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[CALM]);
-        let Some(broker) = &mut self.broker else { return };
         if draw.below(3) == 0 && self.nodes.len() <= super::NODES_MAX as usize {
-            broker.calm.push(CalmTrial::Rest);
+            self.broker.iter_mut().for_each(|broker| broker.calm.push(CalmTrial::Rest));
         }
-        if self.nodes.len() > NODES_MAX {
-            return;
+        if self.nodes.len() <= NODES_MAX {
+            self.add_trials(&[self.draw_trial(&mut draw)]);
         }
-        broker.calm.push(match draw.below(20) {
-            8..=11 if !broker.access && broker.placement.is_none() => CalmTrial::SilentCatalog,
+    }
+
+    pub(super) fn draw_trials(&mut self, draw: &mut Draw) {
+        self.add_trials(&[(); TRIALS].map(|()| self.draw_trial(draw)));
+    }
+
+    fn draw_trial(&self, draw: &mut Draw) -> CalmTrial {
+        let broker = self.broker.as_ref().expect("a trial has brokers");
+        match draw.below(20) {
+            0..=2 if !broker.access && broker.placement.is_none() => CalmTrial::SilentCatalog,
             0 => CalmTrial::SilentCatalog,
-            1 | 19 => CalmTrial::Cost,
-            2 | 16 => CalmTrial::HangingReceivers,
-            3..=7 | 17 if broker.groups.len() > 2 => CalmTrial::SilentGroup,
-            13..=15 | 18 if self.nodes.len() == 1 => CalmTrial::Crowd,
+            3 => CalmTrial::Cost,
+            4..=6 => CalmTrial::HangingReceivers,
+            7..=11 if broker.groups.len() > 2 => CalmTrial::SilentGroup,
+            12..=14 if self.nodes.len() == 1 => CalmTrial::Crowd,
             _ => CalmTrial::Neighbours,
-        });
-        // These need contention at one broker, and cost little in a small cluster.
-        if self.nodes.len() <= 2 {
-            let has_other_group = broker.groups.len() > 2;
-            let further = if has_other_group && draw.coin() {
-                CalmTrial::SilentGroup
-            } else {
-                CalmTrial::HangingReceivers
-            };
-            broker.calm.push(if broker.calm.contains(&further) { CalmTrial::Neighbours } else { further });
         }
+    }
+
+    pub(super) fn add_trials(&mut self, trials: &[CalmTrial]) {
+        let Some(broker) = &mut self.broker else { return };
+        broker.calm.extend(trials);
         if broker.calm.iter().any(|trial| trial.needs_real_sizes()) {
             self.hot_rows = None;
             broker.history = false;
@@ -94,5 +96,7 @@ impl Setup {
 
 /// Each further node adds much to the time of a trial, and little to what it can find.
 const NODES_MAX: usize = 4;
+/// The trials of a seed that has nothing else.
+const TRIALS: usize = 2;
 /// Draw key for the calm phase.
 const CALM: u64 = 0xba;

@@ -4,7 +4,7 @@ use super::features::{Feature, Features};
 use super::{Build, Setup};
 use crate::env::net::NetModel;
 use crate::random::{Purpose, Randomness};
-use crate::time::{MILLISECOND, SECOND};
+use crate::time::MILLISECOND;
 
 /// The user who draws every call of the API at random.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -59,13 +59,13 @@ impl Setup {
     }
 
     /// Gives a small cluster with fixed members a steady period before its faults.
-    pub(super) fn add_steady_period(&mut self) {
+    pub(super) fn add_steady_period(&mut self, steady_ns: u64) {
         let is_fixed = self.placement().is_none() && self.node_changes().is_empty();
         let is_fit = self.nodes.len() <= STEADY_NODES_MAX && self.build == Build::Current && is_fixed;
         let Some(broker) = self.broker.as_mut().filter(|_| is_fit) else { return };
         let Some(generator) = &mut broker.generator else { return };
         // A call takes more processor time on several nodes.
-        let steady_ns = if self.nodes.len() == 1 { STEADY_NS } else { STEADY_NS / 2 };
+        let steady_ns = if self.nodes.len() == 1 { steady_ns } else { steady_ns / 2 };
         generator.steady_ns = steady_ns;
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 1, &[GENERATOR]);
         broker.page_rows = *draw.pick(&[0, 0, 0, 1, 2, 3]);
@@ -96,6 +96,5 @@ impl Setup {
 /// Each further node adds much to the time of a run, and little to what the generator can find.
 const QUICK_NODES_MAX: usize = 5;
 const STEADY_NODES_MAX: usize = 3;
-const STEADY_NS: u64 = 16 * SECOND;
 /// Draw key for the generator.
 const GENERATOR: u64 = 0xb9;

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::features::{Feature, Features};
 use super::shaping::forced_by_range;
-use super::{Asks, BEYOND_BUDGET, BrokerSetup, Setup};
-use crate::random::{Purpose, Randomness};
+use super::{Asks, BEYOND_BUDGET, BrokerSetup, CalmTrial, Setup};
+use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 /// The kind of run that a seed draws.
@@ -22,6 +22,8 @@ pub(crate) enum Search {
     Consensus,
     /// Brokers and their users over a log that never fails.
     Brokers,
+    /// Tenants whose trouble must delay no other, over such a log.
+    Tenants,
     /// Staged disasters, such as a lost majority, on small clusters.
     Drills,
     /// Whole clusters, with brokers and their users.
@@ -80,7 +82,8 @@ impl Setup {
         match focus.search_of(self.seed) {
             Search::StateMachines => Self { mixes: MIXES, ..self.on_idle_nodes(1) },
             Search::Consensus => Self::drawn(self.with_dense_faults().with_sites()),
-            Search::Brokers => self.with_ideal_log(),
+            Search::Brokers => self.with_users(),
+            Search::Tenants => self.with_tenants(),
             Search::Drills => Self { drills: DRILLS, ..self.on_idle_nodes(1) },
             Search::Cluster => self.with_features(focus.profile),
         }
@@ -107,18 +110,46 @@ impl Setup {
         }
     }
 
-    /// Returns brokers whose nodes have no faults. The brokers still restart, and their requests are still lost or late.
-    fn with_ideal_log(self) -> Self {
-        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[IDEAL_LOG]);
+    /// Returns a few nodes without faults, and the features that their brokers can have.
+    fn on_ideal_log(self, draw: &mut Draw) -> (Self, Features) {
         // A second broker can race with the first. Further ones only add to the cost.
         let mut run = self.on_idle_nodes(*draw.pick(&[1, 1, 2]));
         run.clients.think_ns = 10 * SECOND;
         run.engine.scrub_every = Nanos::from_secs(3600);
-        run.faults_ns = draw.between(6, 12) * SECOND;
         // The features that need several nodes are about their failures.
-        let features = Features::draw(&mut draw, &[], 1);
+        let features = Features::draw(draw, &[], 1);
         run.broker = Some(BrokerSetup { has_ideal_log: true, ..BrokerSetup::draw(&mut run, &features) });
-        run.draw_users(&features);
+        (run, features)
+    }
+
+    /// The brokers still restart, and their requests are still lost or late.
+    fn with_users(self) -> Self {
+        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[IDEAL_LOG]);
+        let (mut run, features) = self.on_ideal_log(&mut draw);
+        run.draw_edge_events();
+        if draw.below(4) == 0 {
+            run.faults_ns = draw.between(10, 30) * SECOND;
+        } else {
+            // A seed has one theme, so many short ones find more than a few long ones.
+            run.faults_ns = draw.between(3, 10) * SECOND;
+            run.draw_generator(&features);
+            run.add_steady_period(*draw.pick(&[2, 3, 4, 8]) * SECOND);
+            run.dismiss_scripted_users();
+        }
+        run.add_trials(&[CalmTrial::Rest]);
+        run
+    }
+
+    fn with_tenants(self) -> Self {
+        let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 0, &[TENANTS]);
+        let (mut run, _) = self.on_ideal_log(&mut draw);
+        run.broker = run.broker.map(|BrokerSetup { groups, tuning, .. }| BrokerSetup {
+            groups,
+            tuning,
+            has_ideal_log: true,
+            ..BrokerSetup::default()
+        });
+        run.draw_trials(&mut draw);
         run
     }
 
@@ -145,11 +176,12 @@ impl Setup {
     }
 }
 
-/// A whole cluster costs as much as ten to twenty other seeds, so these give it about half of the processor time.
-const SEEDS_IN_A_BLOCK: [(Search, usize); 5] = [
-    (Search::StateMachines, 6),
-    (Search::Consensus, 10),
+/// Brokers and whole clusters cost the most, and each get about a third of the processor time.
+const SEEDS_IN_A_BLOCK: [(Search, usize); 6] = [
+    (Search::StateMachines, 5),
+    (Search::Consensus, 8),
     (Search::Brokers, 4),
+    (Search::Tenants, 3),
     (Search::Drills, 4),
     (Search::Cluster, 1),
 ];
@@ -163,6 +195,8 @@ const DENSITY: u64 = 0xc1;
 const SITES: u64 = 0xc3;
 /// Draw key for the brokers over an ideal log.
 const IDEAL_LOG: u64 = 0xc4;
+/// Draw key for the trials of tenants.
+const TENANTS: u64 = 0xc5;
 
 #[cfg(test)]
 mod tests {

@@ -82,7 +82,11 @@ impl Setup {
             run.draw_node_changes();
         }
         run.draw_enrolments();
-        run.draw_users(&features);
+        run.draw_edge_events();
+        run.draw_generator(&features);
+        run.draw_calm();
+        run.add_steady_period(STEADY_NS);
+        run.dismiss_scripted_users();
         if forced.contains(&Feature::Runs) {
             run.draw_hot_rows(true);
         }
@@ -93,14 +97,6 @@ impl Setup {
             run.drop_trials_of_size();
         }
         run
-    }
-
-    pub(super) fn draw_users(&mut self, features: &Features) {
-        self.draw_edge_events();
-        self.draw_generator(features);
-        self.draw_calm();
-        self.add_steady_period();
-        self.dismiss_scripted_users();
     }
 
     /// Adds the nodes that the forced features and the seed's range need.
@@ -218,3 +214,4 @@ const CORRUPTIONS: u32 = 6;
 /// The typical time for which a wipe or an upgrade stops a node.
 const DOWN_NS: u64 = 400 * MILLISECOND;
 const SETUP_NS: u64 = 4 * SECOND;
+const STEADY_NS: u64 = 16 * SECOND;

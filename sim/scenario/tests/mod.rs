@@ -142,7 +142,8 @@ fn the_words_of_other_tools_get_their_suggestions_at_once() {
     let text = "name = 'a'\nlength = '9s'\nfaults = []\ncluster = { nodes = 3, latency = '40ms' }\nfault = [\n\
                 { crash = { at = '1s', nodes = [1], for = '1s' } },\n{ partition = { at = '2s' } }]";
     let error = refuse(text);
-    let messages = Vec::from_iter(error.lines().filter_map(|line| line.split_once("unknown ")).map(|(_, rest)| rest));
+    let messages =
+        Vec::from_iter(error.lines().filter_map(|line| line.split_once("unknown ")).map(|(_, rest)| rest));
     let expected = [
         "key `faults`; did you mean `fault`?",
         "key `latency`; did you mean `delay` or `disk_write` or `disk_read` or `disk_barrier`?",
