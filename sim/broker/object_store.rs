@@ -66,6 +66,8 @@ impl ObjectStore {
             1 | 2 => (delay_ns, Course::Refused),
             3 => (delay_ns, Course::Unanswered),
             4 => (draw.between(SECOND, 6 * SECOND), Course::Served),
+            // These overtake each other within their timeout.
+            7..=12 => (draw.below(SECOND), Course::Served),
             5 | 6 => (delay_ns, Course::Damaged(draw.below(1 << 32))),
             _ => (delay_ns, Course::Served),
         }

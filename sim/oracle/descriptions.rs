@@ -520,6 +520,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "Isolated",
         "a bad event, a backlog, a full topic, a greedy client or a silent group delays only itself",
     ),
+    (
+        "LogChosen",
+        "a VSR view starts with the newest log of a quorum, and drops only entries with a nack quorum",
+    ),
     ("LogCost", "the entries and the bytes of the log are in proportion to the events"),
     ("QuotaExact", "a quota or a rate refuses or delays a call only when it is used up, and then does"),
     ("ReadCost", "the reads of the log and their bytes are in proportion to the events that brokers deliver"),

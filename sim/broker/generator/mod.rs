@@ -13,6 +13,7 @@ mod consumers;
 mod events;
 mod jobs;
 mod kafka;
+mod least_rights;
 mod memory;
 mod mix;
 mod residents;
@@ -24,6 +25,7 @@ mod transitions;
 mod webhooks;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use chronon_broker::api::{CallId, Credential, Item, Refused, Request, Response, Settle};
 use chronon_core::collections::sorted::SortedMap;
@@ -65,6 +67,8 @@ pub(crate) struct Generator {
     randomness: Option<Randomness>,
     /// The number of draws of calls so far.
     draw_count: u64,
+    /// The identities that it has derived from calls.
+    identity_count: u64,
     /// The time of the next call.
     calls_at: WorldTime,
     /// The time from which a run that favours backups works towards another restore.
@@ -96,6 +100,8 @@ pub(super) struct Planned {
     resident: Option<usize>,
     /// Until this time, its items are read only at ticks.
     slow_until: WorldTime,
+    /// The call that follows its success.
+    sequel: Option<Box<Self>>,
 }
 
 /// The circumstances of one reaction.
@@ -120,6 +126,7 @@ impl Planned {
             draw,
             resident: None,
             slow_until: WorldTime::ZERO,
+            sequel: None,
         }
     }
 }
@@ -134,6 +141,7 @@ impl Generator {
             without: setup.without.clone(),
             randomness: None,
             draw_count: 0,
+            identity_count: 0,
             nodes: nodes.to_vec(),
             has_officer,
             memory: Memory { has_jobs: setup.jobs, has_habits: setup.habits, ..Memory::default() },
@@ -237,10 +245,27 @@ impl Generator {
             if self.open.len() + calls.len() < OPEN_MAX
                 && let Some(kind) = self.next_kind(moment.logs, &mut draw)
             {
-                calls.extend(self.draw(kind, self.focus, moment, draw));
+                let planned = self.draw(kind, self.focus, moment, draw);
+                calls.extend(planned.map(|planned| self.with_least_rights(planned, moment.logs)));
             }
         }
         calls
+    }
+
+    /// At times puts a call before `planned` that makes an identity just for it.
+    fn with_least_rights(&mut self, mut planned: Planned, logs: &Logs) -> Planned {
+        let is_chosen =
+            logs.catalog().access.is_enabled() && !self.memory.seeks_restore() && planned.draw.below(6) == 0;
+        if is_chosen
+            && let Some(call) =
+                least_rights::identity_for(&planned.request, self.identity_count, logs, &mut planned.draw)
+        {
+            self.identity_count += 1;
+            planned.credential = Credential::Certificate(Arc::new(call.name.clone()));
+            let first = Planned::by_admin(call.into(), planned.machine, planned.focus, planned.draw.clone());
+            return Planned { sequel: Some(Box::new(planned)), ..first };
+        }
+        planned
     }
 
     /// Records that a planned call has gone to a machine.
@@ -272,7 +297,7 @@ impl Generator {
         }
     }
 
-    /// Takes the end of a call. Returns the call for its next page, which must follow at once.
+    /// Takes the end of a call. Returns its sequel or the call for its next page, which must follow at once.
     pub(super) fn ended(
         &mut self,
         now: WorldTime,
@@ -303,6 +328,9 @@ impl Generator {
             }
         };
         self.memory.learn((&planned.request, planned.focus), items, response, &mut planned.draw);
+        if let Some(sequel) = planned.sequel {
+            return Some(*sequel);
+        }
         let (page, next) = match (&mut planned.request, response) {
             (Request::ListScheduled(call), Response::ListScheduled(reply)) => (&mut call.page, &reply.next),
             (Request::ListDue(call), Response::ListDue(reply)) => (&mut call.page, &reply.next),

@@ -1,7 +1,10 @@
 //! A call of the generator, with all that the model needs to judge its end.
 
 use chronon_broker::api::{BackupRecord, CallId, Credential, Item, Request};
+use chronon_db::catalog::access::Action;
 
+use super::intents::restores;
+use super::rights::{Need, Scope, needs};
 use crate::time::WorldTime;
 
 #[derive(Clone)]
@@ -28,6 +31,8 @@ pub(super) struct Call {
     pub may_be_uneven: bool,
     /// True if another call may have caused what its reply counts.
     pub has_peer: bool,
+    /// True if another call may have changed the settings of its topic meanwhile.
+    pub has_other_manager: bool,
     /// True once its user has cancelled it.
     pub is_abandoned: bool,
     /// True if a call has asked its broker to stop this subscription.
@@ -56,6 +61,22 @@ pub(super) struct Row {
     pub rank: (i64, i64, u64),
     pub partition_id: i32,
     pub offset: u64,
+}
+
+/// Returns true if `other` may change the settings of a topic that `request` manages.
+pub(super) fn manage_alike(request: &Request, other: &Request) -> bool {
+    let is_shared = |topic| {
+        managed_topics(other).any(|name| name == topic)
+            || matches!(other, Request::Restore(call) if restores(call, topic))
+    };
+    managed_topics(request).any(is_shared)
+}
+
+fn managed_topics(request: &Request) -> impl Iterator<Item = &str> {
+    needs(request).into_iter().filter_map(|need| match need {
+        Need::Right(Action::Manage, Scope::Topic(name), _) => Some(name),
+        _ => None,
+    })
 }
 
 /// Returns true if `request` asks to stop the stream that `subscription` opens.

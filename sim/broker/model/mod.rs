@@ -46,7 +46,7 @@ use super::history::Findings;
 use super::names::{MIX_RECEIVER, START_MS};
 use super::tuning::ACCESS_AGE_MAX;
 use crate::time::{MILLISECOND, WorldTime};
-use call::{Call, Listing, stops};
+use call::{Call, Listing, manage_alike, stops};
 pub(super) use chores::chores;
 use duties::{Duties, Survey};
 use effects::Effects;
@@ -55,6 +55,7 @@ use ledger::Ledger;
 use logs::Timeline;
 pub(super) use logs::{Logs, Place};
 use replies::Judge;
+pub(super) use rights::{Need, Scope, needs};
 use rights::{Verdict, Viewer};
 pub(super) use window::Window;
 
@@ -223,6 +224,7 @@ impl Model {
             open.has_rival |= refusals::disturbs(request, &open.request);
             open.may_be_stopped |= open.machine == machine && stops(request, &open.request);
             open.has_peer |= is_peer(&open.request, request);
+            open.has_other_manager |= manage_alike(&open.request, request);
             open.may_be_uneven |= evenness::may_unbalance(request, &open.request);
         }
         let resumed = self.unfinished_restore.take_if(|_| matches!(request, Request::Restore(_)));
@@ -234,6 +236,7 @@ impl Model {
             has_rival: self.intents.any(|earlier| refusals::disturbs(earlier, request))
                 || resumed.is_some_and(|first| first.has_rival),
             has_peer: self.intents.any(|earlier| is_peer(request, earlier)),
+            has_other_manager: self.intents.any(|earlier| manage_alike(request, earlier)),
             shares_group: false,
             may_be_uneven: self.intents.any(|earlier| evenness::may_unbalance(earlier, request)),
             is_abandoned: false,

@@ -17,7 +17,7 @@ use crate::time::MILLISECOND;
 
 /// One condition on a caller.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Need<'a> {
+pub(in crate::broker) enum Need<'a> {
     Credential,
     /// Any right on the topic.
     Sight(Scope<'a>),
@@ -35,7 +35,7 @@ pub(super) enum Need<'a> {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Scope<'a> {
+pub(in crate::broker) enum Scope<'a> {
     Topic(&'a str),
     Partition(i32),
     Cluster,
@@ -159,7 +159,7 @@ fn authenticate(credential: &Credential, access: &AccessState, now: Timestamp) -
 }
 
 /// Returns the conditions of a call. One without any is open to everybody.
-pub(super) fn needs(request: &Request) -> Vec<Need<'_>> {
+pub(in crate::broker) fn needs(request: &Request) -> Vec<Need<'_>> {
     use Request as R;
     let need = match request {
         R::CreateTopic(call) => topic(Manage, &call.topic),

@@ -88,7 +88,7 @@ impl Change<'_> {
                     .any(|request| matches!(request, Request::DeleteTopic(call) if call.topic == *name));
             return self.require(is_caused, || format!("topic {name} is being deleted"));
         }
-        self.check_config(name, &before.topic.config, &after.topic.config);
+        self.check_config(&before.topic.config, after);
         self.check_splits(before, after);
         self.check_log_settings(before, after);
         for endpoint in &after.topic.endpoints {
@@ -108,7 +108,9 @@ impl Change<'_> {
         }
     }
 
-    fn check_config(&mut self, topic: &str, before: &TopicConfig, after: &TopicConfig) {
+    fn check_config(&mut self, before: &TopicConfig, entry: &TopicEntry) {
+        let topic = entry.name.as_str();
+        let after = &entry.topic.config;
         for (field, stored, given) in LIMITS {
             if stored(before) == stored(after) {
                 continue;
@@ -118,7 +120,10 @@ impl Change<'_> {
                 // A restore lifts these for a step that would exceed them, and puts back what it has read.
                 Request::Restore(call) => restores(call, topic) && ADMISSION_FIELDS.contains(&field),
                 Request::ConfigureLog(call) => {
-                    call.topic == topic && !call.validates_only && RETENTION_FIELDS.contains(&field)
+                    // A later command of the same entry may have changed the settings again.
+                    let is_derived =
+                        follows_log_settings(entry, field).is_some_and(|fits| fits || self.after.is_batch);
+                    call.topic == topic && !call.validates_only && is_derived
                 }
                 _ => false,
             });
@@ -289,6 +294,25 @@ pub(super) fn check_new_groups(window: Window<'_>, before: &Catalog, findings: &
     }
 }
 
+/// Tells whether a field has the value that the topic's Kafka settings give it. Returns `None` if they give it none.
+fn follows_log_settings(entry: &TopicEntry, field: &str) -> Option<bool> {
+    let config = &entry.topic.config;
+    let settings = &entry.layout.settings;
+    let deletes = settings.get("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
+    let limit = |key| if deletes { settings.get(key)?.parse::<u64>().ok() } else { None };
+    match field {
+        "kept_max" => Some(config.retention == Retention::Log),
+        "retain_bytes" => Some(config.retain_bytes == limit("retention.bytes")),
+        "retain_age" if deletes && !settings.contains_key("retention.ms") => {
+            Some(config.retain_age.is_none_or(|age| age == LOG_AGE))
+        }
+        "retain_age" => {
+            Some(config.retain_age == limit("retention.ms").map(|ms| Nanos::from_millis(1).times(ms)))
+        }
+        _ => None,
+    }
+}
+
 /// Returns true if a configuration has every value that the call gives.
 pub(super) fn has_limits(config: &TopicConfig, call: &AlterTopic) -> bool {
     LIMITS.iter().all(|(_, stored, given)| given(call).is_none_or(|value| value == stored(config)))
@@ -359,8 +383,8 @@ const LIMITS: [Limit; 10] = [
     ),
 ];
 const ADMISSION_FIELDS: [&str; 3] = ["payload_bytes_max", "pending_max", "dedup_ids_max"];
-/// The fields that Kafka's settings determine too.
-const RETENTION_FIELDS: [&str; 4] = ["kept_max", "retain_age", "retain_bytes", "expires_unsettled"];
+/// The default of `retention.ms` for a log.
+const LOG_AGE: Nanos = Nanos::from_secs(7 * 24 * 3600);
 
 const SETTINGS: [Setting; 8] = [
     (8, |endpoint| endpoint.concurrency.into(), |call| call.concurrency.map(u64::from)),

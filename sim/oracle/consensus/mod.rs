@@ -4,6 +4,7 @@ pub(super) mod abdication;
 pub(super) mod acks;
 pub(super) mod cluster_time;
 pub(super) mod disk_rollback;
+pub(super) mod log_choice;
 pub(super) mod raft;
 pub(super) mod read_fresh;
 pub(super) mod read_quorum;

@@ -1,32 +1,41 @@
 //! A group loses its majority in the middle of faults, and an operator rebuilds it (`RebuildKeeps`).
 
+use std::collections::BTreeMap;
+
 use chronon_broker::membership::{GroupRebuild, plan_rebuild};
-use chronon_core::node::{AdminOp, AdminRequest, NodeInput, RepairRequest, Route};
+use chronon_core::node::{AdminOp, AdminRequest, NodeFacts, NodeInput, RepairRequest, Route};
 use chronon_core::types::{EntryHeader, Epoch, GroupId, MembershipChange, NodeId};
 use chronon_db::placement::Members;
 
 use super::cluster::{Cluster, Machine, RECOVERY_NS};
 use crate::time::MILLISECOND;
 
+/// A try is cheap, and its races are rare.
 pub(super) fn run(seed: u64) -> Result<(), String> {
+    (0..TRIES).try_for_each(|index| try_once(seed.wrapping_mul(TRIES).wrapping_add(index)))
+}
+
+fn try_once(seed: u64) -> Result<(), String> {
     let cluster = &mut Cluster::new(seed, &[3, 3, 4, 5], &["catalog"]);
     cluster.write(RECOVERY_NS).ok_or("a new group to commit")?;
     let has_learner = cluster.init.voters.len() > 3 && seed % 2 == 1;
     let learner = has_learner.then(|| demote_a_voter(cluster)).transpose()?;
     cluster.loss_percent = *cluster.draw.pick(&[0, 5, 20]);
-    let acknowledged: Vec<EntryHeader> =
+    let mut acknowledged: Vec<EntryHeader> =
         (0..cluster.draw.between(1, 12)).filter_map(|_| write_under_a_fault(cluster)).collect();
 
     let mut survivors = Vec::from_iter(cluster.nodes().into_iter().filter(|node| Some(*node) != learner));
-    let placed =
-        Members { epoch: last_epoch(cluster), voters: survivors.clone(), learners: Vec::from_iter(learner) };
+    let voters = survivors.clone();
     let size = survivors.len() as u64;
     let mut lost = Vec::new();
     for _ in 0..cluster.draw.between(size.div_ceil(2), size - 1) {
-        let node = survivors.remove(cluster.draw.below(survivors.len() as u64) as usize);
-        cluster.machines.remove(&node);
-        lost.push(node);
+        lost.push(survivors.remove(cluster.draw.below(survivors.len() as u64) as usize));
     }
+    if cluster.draw.coin() {
+        acknowledged.extend(write_without(cluster, &survivors));
+    }
+    let placed = Members { epoch: last_epoch(cluster), voters, learners: Vec::from_iter(learner) };
+    cluster.machines.retain(|node, _| !lost.contains(node));
     cluster.machines.values_mut().for_each(|machine| machine.is_cut_off = false);
     let mut owed: Vec<EntryHeader> = survivors.iter().flat_map(|node| cluster.committed(*node)).collect();
     // Every majority of an even number of voters includes one of the other half.
@@ -58,6 +67,23 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Lets the others get ahead of the survivors, who still hear their heartbeats and digests.
+fn write_without(cluster: &mut Cluster, survivors: &[NodeId]) -> Vec<EntryHeader> {
+    cluster.machines.values_mut().for_each(|machine| machine.is_cut_off = false);
+    let mut acknowledged = Vec::new();
+    for node in survivors {
+        // Each one stops at another op.
+        cluster.isolated.insert((*node, cluster.init.group));
+        for _ in 0..cluster.draw.between(1, 3) {
+            acknowledged.extend(cluster.write(1500 * MILLISECOND));
+            let pause_ms = *cluster.draw.pick(&[0, 1100]);
+            cluster.run_for(pause_ms * MILLISECOND);
+        }
+    }
+    cluster.isolated.clear();
+    acknowledged
 }
 
 fn last_epoch(cluster: &Cluster) -> Epoch {
@@ -137,8 +163,33 @@ pub(super) fn plan(
 ) -> Result<Option<GroupRebuild>, String> {
     let facts =
         cluster.nodes().into_iter().map(|node| Ok((node, cluster.repair(node, &RepairRequest::Inspect)?)));
-    let facts = facts.collect::<Result<_, String>>()?;
-    plan_rebuild(group, lost, &facts, placed).map_err(|error| format!("a plan, but {error}"))
+    let facts: BTreeMap<_, _> = facts.collect::<Result<_, String>>()?;
+    let plan = plan_rebuild(group, lost, &facts, placed).map_err(|error| format!("a plan, but {error}"))?;
+    plan.iter().try_for_each(|plan| check_survivor(group, plan, &facts))?;
+    Ok(plan)
 }
 
+/// Judges the choice itself, because a wrong one loses a commit only in a rare race.
+fn check_survivor(
+    group: GroupId,
+    plan: &GroupRebuild,
+    facts: &BTreeMap<NodeId, NodeFacts>,
+) -> Result<(), String> {
+    let GroupRebuild { survivor, log: chosen, .. } = plan;
+    for (node, facts) in facts.iter().filter(|(node, _)| plan.voters.contains(node) && !chosen.is_rebuilding)
+    {
+        let Some(log) = facts.replicas.iter().find(|log| log.group == group) else { continue };
+        if log.is_rebuilding {
+            return Err(format!("node {node} to stay the survivor, but the plan has node {survivor}"));
+        }
+        if log.membership.epoch == chosen.membership.epoch && log.commit.min(log.held_to) > chosen.held_to {
+            return Err(format!(
+                "the survivor to hold the commits of node {node}, {log:?}, but it has {chosen:?}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+const TRIES: u64 = 20;
 const ROUNDS_MAX: usize = 400;

@@ -17,7 +17,7 @@ use crate::env::net::MessageKind;
 use crate::random::Purpose;
 use crate::record::chronicle::{BROKER_DELIVERIES, Hit, Source, count_item, count_reply};
 use crate::record::trace::Entity;
-use crate::time::MILLISECOND;
+use crate::time::{MILLISECOND, SECOND};
 use crate::workload::Workload;
 use crate::world::settle::Stage;
 use crate::world::taping::taped_for_broker;
@@ -127,7 +127,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Effect::Post { id, post } => {
                 let fail_ppm = if may_fail { setup.webhook_fail_ppm } else { 0 };
                 let mut draw = self.randomness.draw(Purpose::Sink, USERS, &[self.now.as_nanos(), id.0]);
-                let mut handling = receiver::handle(&post, fail_ppm, &mut draw);
+                let mut period =
+                    self.randomness.draw(Purpose::Sink, USERS, &[self.now.as_nanos() / (SECOND / 2)]);
+                let mut handling = receiver::handle(&post, fail_ppm, &mut period, &mut draw);
                 let limits = brokers.users.endpoint_limits(setup, &post);
                 if let Some(host) = &mut brokers.hosts[machine] {
                     host.posting.sent(id, &post, limits, &mut brokers.users.history.findings);

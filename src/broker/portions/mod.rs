@@ -127,6 +127,9 @@ impl<'a> Survey<'a> {
             self.run_round(cx, &mut moving)?;
         }
         let now = cx.now()?;
+        if self.holdings().any(|holdings| holdings.has_members) {
+            plans.iter_mut().for_each(|plan| plan.turn.note_use());
+        }
         plans.iter().for_each(|plan| turns.advance(plan.scope, plan.turn, &plan.claimants, now));
         Ok(())
     }

@@ -34,6 +34,7 @@ impl Plan {
             let mut limited = stocks.iter().zip(&targets).filter(|(stocks, _)| stocks[index].is_limited());
             Claimant {
                 position: positions[index],
+                waiting: holdings[index].map_or(0, |holding| holding.waiting),
                 is_starved: limited.clone().any(|(_, targets)| targets[index] == 0),
                 is_served: limited.all(|(stocks, _)| stocks[index].usable > 0),
             }

@@ -22,12 +22,26 @@ pub(super) struct Turn {
     pub paced_until: Duration,
     /// `None` until the first partition with work has got its portion.
     ends_at: Option<Duration>,
+    /// The events that waited at the last survey.
+    waiting: u64,
+    usage: Usage,
+}
+
+#[derive(Clone, Copy, Default, Eq, PartialEq)]
+enum Usage {
+    /// A consumer has been there during the turn, or an event has come or gone.
+    Used,
+    #[default]
+    Unused,
+    /// A whole turn was unused. Each further one would cost commands, and serve nobody.
+    Idle,
 }
 
 /// A partition in which events of a scope wait.
 #[derive(Clone, Copy)]
 pub(super) struct Claimant {
     pub position: u32,
+    pub waiting: u64,
     /// True if it is to get nothing of some limit.
     pub is_starved: bool,
     /// True if it has some of each limit.
@@ -41,7 +55,14 @@ impl Turns {
             let first = scope.map_or(0, |hash| hash.wrapping_add(now.as_secs()) % u64::from(partition_count));
             Turn { first: u32::try_from(first).expect("it is below the count"), ..Turn::default() }
         };
-        self.by_scope.get(&scope).copied().unwrap_or_else(new_turn)
+        let mut turn = self.by_scope.get(&scope).copied().unwrap_or_else(new_turn);
+        if turn.usage == Usage::Idle {
+            // A claim joins no group until it can get an event. So all idle scopes have one order, in which the first
+            // partition with work has every portion that it needs.
+            let first = now.as_secs() / IDLE_TURN.as_secs() % u64::from(partition_count);
+            turn.first = u32::try_from(first).expect("it is below the count");
+        }
+        turn
     }
 
     /// Keeps a turn, and passes it on when it is over. The claimants are in its order.
@@ -65,7 +86,18 @@ impl Turns {
 }
 
 impl Turn {
+    pub(super) fn note_use(&mut self) {
+        self.usage = Usage::Used;
+    }
+
     fn advance(&mut self, claimants: &[Claimant], now: Duration, length: Duration) {
+        let waiting = claimants.iter().map(|claimant| claimant.waiting).sum();
+        if std::mem::replace(&mut self.waiting, waiting) != waiting {
+            self.note_use();
+        }
+        if self.usage == Usage::Idle {
+            return;
+        }
         let Some(next) = claimants.iter().position(|claimant| claimant.is_starved) else {
             self.ends_at = None;
             return;
@@ -73,8 +105,12 @@ impl Turn {
         if self.ends_at.is_none() && claimants[0].is_served {
             self.ends_at = Some(now.max(self.paced_until) + length);
         }
+        let is_over = self.ends_at.is_some_and(|at| now >= at);
+        if is_over {
+            self.usage = if self.usage == Usage::Used { Usage::Unused } else { Usage::Idle };
+        }
         // A partition whose deliveries are all open has no claim to go first.
-        if next == 0 || self.ends_at.is_some_and(|at| now >= at) {
+        if next == 0 || is_over {
             self.first = claimants[next].position;
             self.ends_at = None;
         }
@@ -88,6 +124,8 @@ fn length_of(scope: Scope) -> Duration {
 
 /// The least time for which a partition may use a scarce portion while others wait. Each move idles the portion briefly.
 const TURN: Duration = Duration::from_secs(1);
+/// The events of the first partition may be blocked, so even an idle turn ends.
+const IDLE_TURN: Duration = Duration::from_secs(60);
 /// Further scopes get a new turn in each round.
 const TURNS_MAX: usize = 4096;
 
@@ -98,11 +136,30 @@ mod tests {
     use super::{Claimant, Turns};
 
     #[test]
+    fn turns_that_nobody_uses_stop_until_an_event_leaves() {
+        let mut turns = Turns::default();
+        let mut firsts_in = |seconds: std::ops::Range<u64>, waiting| {
+            let firsts = seconds.map(Duration::from_secs).map(|now| {
+                let turn = turns.of(None, 2, now);
+                let served = Claimant { position: turn.first, waiting, is_starved: false, is_served: true };
+                let starved =
+                    Claimant { position: 1 - turn.first, waiting, is_starved: true, is_served: false };
+                turns.advance(None, turn, &[served, starved], now);
+                turn.first
+            });
+            Vec::from_iter(firsts)
+        };
+        assert_eq!(firsts_in(0..8, 5), [0, 0, 1, 1, 0, 0, 0, 0]);
+        assert_eq!(firsts_in(8..12, 4), [0, 0, 1, 1]);
+        assert_eq!(firsts_in(58..62, 4), [0, 0, 1, 1]);
+    }
+
+    #[test]
     fn a_lone_claimant_keeps_the_turn_until_it_has_no_more_work() {
         let scope = Some(0);
         let first_at = |turns: &Turns, seconds| turns.of(scope, 3, Duration::from_secs(seconds)).first;
         let mut turns = Turns::default();
-        let starved = Claimant { position: 2, is_starved: true, is_served: false };
+        let starved = Claimant { position: 2, waiting: 1, is_starved: true, is_served: false };
         turns.advance(scope, turns.of(scope, 3, Duration::ZERO), &[starved], Duration::ZERO);
         assert_eq!([0, 1, 2].map(|seconds| first_at(&turns, seconds)), [2, 2, 2]);
         turns.advance(scope, turns.of(scope, 3, Duration::ZERO), &[], Duration::ZERO);

@@ -63,6 +63,13 @@ impl Judge<'_> {
         self.in_every_partition(&call.topic, |act| {
             matches!(&act.command, EventsCommand::PauseGroup { group, pauses, .. } if *group == call.group && *pauses == call.pauses)
         });
+        if self.is_steady && !self.call.has_other_manager {
+            for place in self.window.lasting_places(&call.topic) {
+                let group = self.outcome().groups(&place, &call.group).pop().flatten();
+                let is_kept = group.is_none_or(|view| view.is_paused == call.pauses);
+                self.expect(is_kept, || format!("partition {} to keep the change", place.id));
+            }
+        }
     }
 
     pub(super) fn seek_group(&mut self, call: &SeekGroup, sought: &[Sought]) {

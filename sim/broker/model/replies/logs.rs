@@ -86,7 +86,7 @@ impl Judge<'_> {
         if result.is_err() || call.validates_only {
             return;
         }
-        let is_stored = self.window.versions(&call.topic).into_iter().flatten().any(|entry| {
+        let is_stored = self.outcome().versions(&call.topic).into_iter().flatten().any(|entry| {
             let settings = &entry.layout.settings;
             let deletes = settings.get("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
             let age = settings.get("retention.ms").and_then(|ms| ms.parse().ok()).map(Nanos::from_millis);

@@ -245,6 +245,15 @@ impl<'a> Judge<'a> {
         self.ledger.acts_since(self.call.asked_at, place.id)
     }
 
+    /// Returns the states of which one must show a call's change: only the last, unless another call may have undone it.
+    fn outcome(&self) -> Window<'a> {
+        if self.is_steady && !self.call.has_other_manager {
+            Window::present(self.window.logs)
+        } else {
+            self.window
+        }
+    }
+
     /// Compares a count in a reply with that of the logs, to which a retry or another call may have added.
     fn is_count(&self, shown: u64, logged: u64) -> bool {
         if self.is_steady && !self.call.has_peer { shown == logged } else { shown <= logged }

@@ -152,7 +152,7 @@ impl Judge<'_> {
     }
 
     pub(super) fn set_endpoint(&mut self, call: &SetEndpoint, endpoint: &Endpoint) {
-        let is_stored = self.window.endpoints(&call.topic, &call.name).contains(&Some(endpoint));
+        let is_stored = self.outcome().endpoints(&call.topic, &call.name).contains(&Some(endpoint));
         self.expect(has_endpoint_settings(endpoint, call), || {
             format!("the given settings, not {endpoint:?}")
         });
@@ -177,7 +177,7 @@ impl Judge<'_> {
     }
 
     pub(super) fn remove_endpoint(&mut self, call: &RemoveEndpoint) {
-        let is_removed = self.window.endpoints(&call.topic, &call.name).contains(&None);
+        let is_removed = self.outcome().endpoints(&call.topic, &call.name).contains(&None);
         self.expect_in_catalog(is_removed, || "the endpoint to be gone".to_owned());
     }
 
@@ -240,6 +240,9 @@ impl Judge<'_> {
     fn configured(&mut self, known: &KnownTopic, has_change: bool) {
         self.known_topic(known);
         self.expect(has_change, || format!("the change in {:?}", known.topic.config));
+        let mut versions = self.outcome().versions(&known.name).into_iter().flatten();
+        let is_kept = versions.any(|entry| entry.topic.config == known.topic.config);
+        self.expect_in_catalog(is_kept, || format!("the topic to keep {:?}", known.topic.config));
         for place in self.window.lasting_places(&known.name) {
             let revision = self.window.partitions(&place).pop().flatten().map(|view| view.config.revision);
             self.expect(revision >= Some(known.topic.config.revision), || {

@@ -18,6 +18,9 @@ impl Replication {
             let disk = self.disks.get(node).and_then(|disk| disk.log(group));
             self.trigger = raft.receive((from, node), message, &model.group, disk);
         }
+        if let GroupMessage::Vsr(VsrMessage::DoViewChange(log)) = message {
+            model.choices.hear(node, from, log);
+        }
         match Act::of(message) {
             Act::Voted { view } => model.group.leave(from, view.get()),
             Act::Acknowledged { view, op } => model.acks.hear(from, view.get(), op.get()),
@@ -120,7 +123,12 @@ impl GroupModel {
             }
             VsrMessage::StartView { view, commit, headers, .. } => {
                 self.group.known(commit.get())?;
-                self.group.start(node, view.get(), headers)
+                self.group.start(node, view.get(), headers)?;
+                // The survivor of a forced reconfiguration is a quorum by itself.
+                if self.group.is_survivor(node) || self.group.is_lone(view.get()) {
+                    return Ok(());
+                }
+                self.choices.start(node, *view, headers)
             }
             VsrMessage::DoViewChange(message) => self.group.known(message.commit.get()),
             VsrMessage::Covered { to } => self.group.known(to.get()),

@@ -9,6 +9,7 @@
 //! | `replication_commits` | messages, statuses, `shadow` | commits have a quorum and are never lost |
 //! | `sessions` | commits, replies | a command is applied at one op |
 //! | `view_change_quorum` | messages, statuses | a quorum asked for every view that is entered |
+//! | `log_choice` | messages, statuses | a view starts with the log that its primary must choose |
 //! | `acks` | messages, statuses | a commit uses acknowledgements from its own view |
 //! | `raft` | messages, statuses, `shadow` | Raft's rules for votes, commits and truncation |
 //! | `linearizability` | client operations | some sequential order explains every reply |
@@ -24,6 +25,7 @@ use chronon_core::node::{
 use chronon_core::types::{GroupId, Hash, Membership, MembershipChange, NodeId, Protocol, Protocols, View};
 
 use super::acks::Acks;
+use super::log_choice::LogChoices;
 use super::raft::{RaftModel, Trigger};
 use super::replication_claims::{self as claims, SentMessages};
 use super::replication_commits::{Group, NewCommit};
@@ -63,6 +65,7 @@ struct GroupModel {
     group: Group,
     sessions: Sessions,
     requests: ViewChangeRequests,
+    choices: LogChoices,
     acks: Acks,
     /// `None` under VSR.
     raft: Option<RaftModel>,
@@ -211,6 +214,7 @@ impl Replication {
             if model.group.is_survivor(node) || model.group.is_lone(status.view.get()) {
                 model.requests.enter_as_survivor(status.view.get());
             }
+            model.choices.show(node, status);
             model.requests.show(node, status.view.get())
         };
         self.broken.extend(judged.err().map(|broken| broken.of(status.group)));
@@ -301,7 +305,9 @@ impl Replication {
                 self.broken.extend(known.err().map(|broken| broken.of(group)));
             }
         }
-        if let Some(GroupModel { group, requests, acks, members_since, .. }) = self.groups.get_mut(group) {
+        if let Some(GroupModel { group, requests, choices, acks, members_since, .. }) =
+            self.groups.get_mut(group)
+        {
             members_since.retain(|member, _| membership.is_member(*member));
             let came = membership.learners.iter().filter(|learner| !group.votes(**learner));
             came.for_each(|learner| {
@@ -310,6 +316,7 @@ impl Replication {
             let first = membership.first_view.get();
             group.enter(&membership.voters, first);
             requests.enter(&membership.voters, first);
+            choices.enter(membership.voters.len(), membership.first_view);
             acks.enter(&membership.voters);
         }
     }
@@ -440,12 +447,14 @@ impl Oracle for Replication {
                     let history = History::new(init);
                     let digests = Digests::default();
                     let requests = ViewChangeRequests::new(init);
+                    let choices = LogChoices::new(init);
                     let acks = Acks::new(init, nodes);
                     let members_since = SortedMap::new();
                     let model = GroupModel {
                         group,
                         sessions,
                         requests,
+                        choices,
                         acks,
                         raft,
                         members_since,
@@ -612,6 +621,7 @@ impl Oracle for Replication {
             "SendImpliesDurable",
             "Intersect",
             "Undisturbed",
+            "LogChosen",
             "OwnAcks",
             "LogView",
             "ViewChangeStable",
@@ -656,7 +666,9 @@ impl Oracle for Replication {
             counts.add("DurableMonotone", disk.compared.durable_monotone);
             counts.add("NoGap", disk.compared.no_gap);
         }
-        for GroupModel { group, sessions, requests, acks, raft, said, history, .. } in self.groups.values() {
+        for GroupModel { group, sessions, requests, choices, acks, raft, said, history, .. } in
+            self.groups.values()
+        {
             raft.iter().for_each(|raft| raft.count(counts));
             if let Some(history) = history {
                 counts.add("Linearizable", history.compared);
@@ -670,6 +682,7 @@ impl Oracle for Replication {
             counts.add("ChainMatch", group.compared.chain_match);
             counts.add("Intersect", group.compared.intersect);
             counts.add("Undisturbed", requests.compared);
+            counts.add("LogChosen", choices.compared);
             counts.add("OwnAcks", acks.compared);
             counts.add("ApplyOnce", sessions.compared.apply_once);
             counts.add("SameReply", sessions.compared.same_reply);

@@ -72,11 +72,17 @@ fn an_invalid_file_is_refused_with_its_cause() {
         (fault("crash = { at = '11s', node = 1, down = '1s' }"), "the scenario's length is 10s"),
         (fault("crash = { at = '1s', node = 1, down = '1s', every = '1ns' }"), "at most 10000 faults"),
         (fault("cut = { at = '1s', from = [1], to = [1], for = '1s' }"), "none twice"),
-        (fault("cut = { at = '1s', from = [1], to = [2], role = 'leader', for = '1s' }"), "unknown key `role`"),
+        (
+            fault("cut = { at = '1s', from = [1], to = [2], role = 'leader', for = '1s' }"),
+            "unknown key `role`",
+        ),
         (fault("lossy = { at = '1s', from = [1], share = 0.001, for = '1s' }"), "in steps of 0.01"),
         (fault("repeat = { at = '1s', from = 1, to = 2, sent = '2s', count = 1 }"), "2s: 0ns to 1s"),
         (fault("reset = { at = '1s', from = 1, to = 2 }"), "`reset` needs ordered links"),
-        (fault("kill = { at = '1s', role = 'boss', down = '1s' }"), "unknown role `boss`; expected one of leader"),
+        (
+            fault("kill = { at = '1s', role = 'boss', down = '1s' }"),
+            "unknown role `boss`; expected one of leader",
+        ),
         (fault("kill = { at = '1s', when = 'soon', down = '1s' }"), "unknown moment `soon`"),
         (fault("kill = { at = '1s', mark = 'm', down = '1s' }"), "unknown mark `m`"),
         ("fork = [{ step = 2, branch = 1 }, { step = 1, branch = 1 }]".to_owned(), "in order"),
@@ -84,7 +90,8 @@ fn an_invalid_file_is_refused_with_its_cause() {
         (format!("request = [{}]", request.replace(" }", ", value = '1.5' }")), "1.5 is not a signed"),
     ];
     for (text, expected) in cases {
-        let error = testbed::<Register>().parse(&format!("cluster.nodes = 3\n{text}")).expect_err(&text).to_string();
+        let error =
+            testbed::<Register>().parse(&format!("cluster.nodes = 3\n{text}")).expect_err(&text).to_string();
         assert!(error.contains(expected), "{text}: {error}");
     }
 }

@@ -92,6 +92,8 @@ pub struct Holdings {
     pub is_divided: bool,
     /// True if flows or tasks have limits, and no round has yet told the partition their homes.
     pub lacks_homes: bool,
+    /// True if a subscription, an endpoint or a worker with deliveries is in the group.
+    pub has_members: bool,
     /// One for each scope of the query.
     pub scopes: Vec<Holding>,
     /// The first [`LOANS_PAGE`] flows and tasks with a loan, from the hash that the query gives.

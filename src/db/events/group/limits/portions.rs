@@ -51,6 +51,7 @@ impl Group {
             round: self.division().round,
             is_divided: self.is_divided(),
             lacks_homes: self.lacks_homes(),
+            has_members: !self.members.is_empty(),
             scopes: scopes.iter().take(SCOPES_MAX).map(|scope| self.holding(*scope, end)).collect(),
             loans: self.loans_from(loans_from),
         })
