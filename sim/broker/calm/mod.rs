@@ -34,6 +34,7 @@ use chronon_db::placement::Change;
 
 use super::history::Findings;
 use super::host::Host;
+use super::posting::EndpointLimits;
 use super::receiver::Handling;
 use crate::config::{BrokerSetup, CalmTrial};
 use crate::random::{Draw, Purpose, Randomness};
@@ -196,6 +197,13 @@ impl Calm {
                 unreachable!("a stage ends with all of its calls")
             }
         }
+    }
+
+    /// Returns the limits that the endpoints of all tenants have.
+    pub(crate) fn endpoint_limits(&self, post: &Post) -> Option<EndpointLimits> {
+        let Stage::Playing(round) = &self.stage else { return None };
+        let is_for_tenant = round.tenants.iter().any(|tenant| tenant.receives(post));
+        is_for_tenant.then_some(EndpointLimits { concurrency: plan::CONCURRENCY, rate: 0 })
     }
 
     /// Returns the handling of a post, if it is for a tenant's receiver.

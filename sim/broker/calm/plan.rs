@@ -232,7 +232,9 @@ impl Plan {
             }
             self.length_ns = 4 * probe_pause_ns;
         }
-        match draw.below(3) {
+        match draw.below(4) {
+            // Only each endpoint's own concurrency limits its posts.
+            3 => {}
             // An endpoint has memory for one post, and the cache holds only the last read.
             0 => {
                 self.buffers.posts = 1 << 10;
@@ -412,7 +414,11 @@ impl Habits {
             Trouble::HangingReceivers { .. } | Trouble::Shuffled => NEVER_NS,
             // Each success closes the circuit, so only a pause lets the breaker's backoff grow.
             Trouble::BadEvents(Failure::Status(500)) if outlet != steady_endpoint && outlet == endpoint => {
-                *draw.pick(&[0, 20 * SECOND, 20 * SECOND])
+                if draw.below(3) == 0 {
+                    0
+                } else {
+                    draw.between(15, 30) * SECOND
+                }
             }
             _ => 0,
         };
@@ -436,7 +442,7 @@ impl Habits {
     }
 }
 
-/// The posts that an endpoint makes at once in a partition.
+/// The posts that an endpoint makes at once.
 pub(super) const CONCURRENCY: u32 = 4;
 /// The deliveries that a stream may have open.
 pub(super) const CREDITS: u32 = 20;

@@ -341,7 +341,7 @@ impl Webhook {
             let has_succeeded = attempt.outcome == AttemptOutcome::Succeeded;
             // A timeout of the lease ends an attempt too, perhaps before it was posted.
             let is_answered = attempt.status.is_some() || attempt.reason.starts_with("status ");
-            has_succeeded == (attempt.status == Some(200))
+            has_succeeded == matches!(attempt.status, Some(200..300))
                 && (!is_answered
                     || attempt.status.is_some() && self.posts.contains(&(attempt.number, attempt.status)))
         };
@@ -355,7 +355,7 @@ impl Webhook {
                 && (is_redriven || matches!(after.number.checked_sub(before.number), Some(0 | 1)))
         });
         let ends_right = match (status, attempts.last()) {
-            _ if is_evicted => self.posts.iter().any(|(_, status)| *status == Some(200)),
+            _ if is_evicted => self.posts.iter().any(|(_, status)| matches!(status, Some(200..300))),
             (EventStatus::Processed, last) => {
                 last.is_some_and(|last| last.outcome == AttemptOutcome::Succeeded)
             }

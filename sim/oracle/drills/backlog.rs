@@ -4,14 +4,16 @@
 use std::time::Duration;
 
 use chronon_broker::api::{
-    AlterTopic, CancelMatching, Claim, Coverage, CreateGroup, DeleteTopic, Delivered, EventFilter,
-    GroupLimits, Publish, Rate, Restore, RestoreProgress, SeekGroup, SetGroupLimits, Settle, WhenFull,
+    AlterTopic, CancelMatching, Claim, Coverage, CreateGroup, DeleteTopic, Delivered, DescribeTopics,
+    EventFilter, GroupLimits, Publish, Rate, Restore, RestoreProgress, ScheduleOptions, SeekGroup,
+    SetGroupLimits, SetSchedule, Settle, WhenFull,
 };
 use chronon_core::collections::sorted::SortedSet;
 use chronon_core::types::Nanos;
 use chronon_db::events::{Disposition, EventData, Settlement, Start};
 
 use super::cluster::{RECOVERY_NS, TICK_NS};
+use super::jitter::schedule;
 use super::site::{GROUP, Site, event, group_options};
 use crate::time::SECOND;
 
@@ -77,12 +79,12 @@ fn cancel_under_load(site: &mut Site, key: &str) -> Result<(), String> {
     }
     site.run_until("a cancel and the publishes beside it to succeed", |site| {
         let mut calls = publishes.iter().chain([&cancel]);
-        calls.all(|call| matches!(site.streams[call].ending, Some((Ok(_), _))))
+        calls.all(|call| site.has_succeeded(*call))
     })?;
     expect_unfinished(site, key, publishes.len() as u64)
 }
 
-/// Checks that a restore keeps the notices that wait for a deleted failure topic (`NoticeOnce`).
+/// Checks that a restore keeps dead letters, and their notices that wait for a deleted failure topic (`NoticeOnce`).
 pub(super) fn restore_notices(seed: u64) -> Result<(), String> {
     let mut site = site_with_backlog(seed, 2)?;
     site.publish(TOPIC, event("due at once", 0))?;
@@ -98,7 +100,19 @@ pub(super) fn restore_notices(seed: u64) -> Result<(), String> {
     let records = site.back_up()?;
 
     let mut restored = Site::start(seed, &[1, 3])?;
-    restored.call(&Restore { progress: RestoreProgress::default(), records, is_last: true })?;
+    let progress =
+        restored.call(&Restore { progress: RestoreProgress::default(), records, is_last: false })?;
+    let declaration = SetSchedule { topic: TOPIC.to_owned(), ..schedule(ScheduleOptions::default()) };
+    if restored.decided(&declaration)?.is_ok() {
+        return Err("a topic to take no schedule during its restore".to_owned());
+    }
+    restored.call(&Restore { progress, records: Vec::new(), is_last: true })?;
+    let topics = restored.call(&DescribeTopics { topic: Some(TOPIC.to_owned()) })?;
+    let views = topics[0].partitions.iter().flat_map(|state| &state.view);
+    let dead_count: u64 = views.flat_map(|view| &view.groups).map(|group| group.dead).sum();
+    if dead_count != failed.len() as u64 {
+        return Err(format!("{} dead letters after a restore, but got {dead_count}", failed.len()));
+    }
     restored.create_topic(FAILURE_TOPIC, 1)?;
     restored.consume(FAILURE_TOPIC);
     let goal = format!("{} notices after a restore", failed.len());

@@ -251,7 +251,7 @@ fn boot(init: &GroupInit, node: NodeId, draw: &mut Draw) -> Node<Builtin> {
         },
         timeouts: Timeouts { clock_leap: Nanos::from_nanos(LEAP_NS), ..Timeouts::default() },
     };
-    Node::new(config, Builtin, std::array::from_fn(|_| draw.word() as u8))
+    Node::new(config, Builtin, std::array::from_fn(|_| draw.word() as u8)).trusting_founders(true)
 }
 
 /// The time after which a node follows a small jump of its clock.

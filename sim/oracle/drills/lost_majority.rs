@@ -14,14 +14,16 @@ use chronon_broker::api::{
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::node::RepairRequest;
 use chronon_core::types::{GroupId, Nanos, NodeId};
+use chronon_db::builtin::BuiltinQuery;
 use chronon_db::catalog::TopicChange;
-use chronon_db::coordinator::ProducerEpoch;
+use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, ProducerEpoch};
 use chronon_db::events::Published;
 use chronon_db::placement::Map;
 
 use super::cluster::RECOVERY_NS;
 use super::rebuild::plan;
 use super::site::{GROUP, PATIENCE_NS, Site, creation, event, group_options};
+use crate::oracle::decode::catalog::ask;
 use crate::time::{MILLISECOND, SECOND};
 
 struct Drill {
@@ -51,6 +53,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     let victim = drill.site.cluster.draw.coin().then_some(letter_group);
     let lost = drill.let_survivors_lag(&map, victim);
     drill.work_in_vain(if victim.is_some() { 30..=40 } else { 1..=12 });
+    let lost_number = drill.last_transaction();
     lost.iter().for_each(|node| drill.site.destroy(*node));
     drill.site.cluster.isolated.clear();
     drill.site.cluster.machines.values_mut().for_each(|machine| machine.is_cut_off = false);
@@ -60,6 +63,11 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     let earlier = drill.site.deliveries.len();
 
     drill.rebuild(&map, &lost)?;
+    if drill.last_transaction() < lost_number {
+        return Err(format!(
+            "no number of a transaction to be used again, but the next is at most {lost_number}"
+        ));
+    }
     let rebuilt = drill.site.deliveries.len();
     drill.repeat_changes()?;
     drill.redrive_the_dead_letter()?;
@@ -365,6 +373,18 @@ impl Drill {
                 Some(_) => self.site.run_for(SECOND),
             }
         }
+    }
+
+    /// Returns the highest number that a replica of the catalog has given to a transaction.
+    fn last_transaction(&self) -> u64 {
+        let cluster = &self.site.cluster;
+        let states = cluster.machines.values().filter_map(|machine| machine.node.state(cluster.init.group));
+        let number =
+            |state| match ask(state, BuiltinQuery::coordinator(&CoordinatorQuery::Summary)).coordinator() {
+                Some(Ok(CoordinatorAnswer::Summary(summary))) => summary.last_transaction,
+                other => panic!("a catalog has a summary, but it answers {other:?}"),
+            };
+        states.map(number).max().unwrap_or_default()
     }
 
     /// Compares the first `earlier` deliveries with those from `rebuilt` on.

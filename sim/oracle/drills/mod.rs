@@ -15,6 +15,7 @@ mod late_group;
 mod limits;
 mod lost_majority;
 mod partial_outage;
+mod races;
 mod rebuild;
 mod site;
 mod webhook_outage;
@@ -64,6 +65,7 @@ fn short(seed: u64) -> Option<Outcome> {
         2 | 8 | 15 => Some(("DedupHolds", whole_topic::keep_ids(seed))),
         5 | 18 => Some(("ReplyTrue", whole_topic::add_endpoints(seed))),
         1 | 7 | 12 | 19 => Some(("StepsWait", fan_out::run(seed))),
+        3 | 9 | 10 | 14 | 17 => Some(("ReplyTrue", races::run(seed))),
         11 => Some(("AdvanceWaits", dev_clock::run(seed))),
         16 => Some(("CronOnce", full_topic::run(seed))),
         _ => None,

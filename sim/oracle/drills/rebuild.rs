@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chronon_broker::membership::{GroupRebuild, plan_rebuild};
 use chronon_core::node::{AdminOp, AdminRequest, NodeFacts, NodeInput, RepairRequest, Route};
-use chronon_core::types::{EntryHeader, Epoch, GroupId, MembershipChange, NodeId};
+use chronon_core::types::{EntryHeader, Epoch, GroupId, MembershipChange, NodeId, Op};
 use chronon_db::placement::Members;
 
 use super::cluster::{Cluster, Machine, RECOVERY_NS};
@@ -163,10 +163,18 @@ pub(super) fn plan(
 ) -> Result<Option<GroupRebuild>, String> {
     let facts =
         cluster.nodes().into_iter().map(|node| Ok((node, cluster.repair(node, &RepairRequest::Inspect)?)));
-    let facts: BTreeMap<_, _> = facts.collect::<Result<_, String>>()?;
-    let plan = plan_rebuild(group, lost, &facts, placed).map_err(|error| format!("a plan, but {error}"))?;
-    plan.iter().try_for_each(|plan| check_survivor(group, plan, &facts))?;
-    Ok(plan)
+    let mut facts: BTreeMap<_, _> = facts.collect::<Result<_, String>>()?;
+    let judged = |facts: &BTreeMap<NodeId, NodeFacts>| {
+        let plan =
+            plan_rebuild(group, lost, facts, placed).map_err(|error| format!("a plan, but {error}"))?;
+        plan.iter().try_for_each(|plan| check_survivor(group, plan, facts)).map(|()| plan)
+    };
+    let Some(plan) = judged(&facts)? else { return Ok(None) };
+    // The choice must also hold if that survivor had only headers, as a new primary may.
+    let logs = facts.get_mut(&plan.survivor).into_iter().flat_map(|facts| &mut facts.replicas);
+    logs.for_each(|log| log.held_to = Op::GENESIS);
+    judged(&facts)?;
+    Ok(Some(plan))
 }
 
 /// Judges the choice itself, because a wrong one loses a commit only in a rare race.

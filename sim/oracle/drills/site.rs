@@ -9,7 +9,7 @@ use chronon_broker::api::{
     Backup, BackupRecord, Call, CallId, ChangePlacement, Coverage, CreateTopic, Credential, Delivered,
     GroupRequest, Item, Publish, Refused, Request, Response, Retry, Settle, Subscribe, WhenFull,
 };
-use chronon_broker::config::{Config, TopicPolicy};
+use chronon_broker::config::{Buffers, Config, TopicPolicy};
 use chronon_broker::io::{Effect, Input, LocalStatus, NodeReply, NodeRequest, Post, PostOutcome, RequestId};
 use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::kernel::{ChrApplication, Schema};
@@ -36,6 +36,8 @@ pub(super) struct Site {
     pub credential: Credential,
     /// The webhooks that were posted, by their idempotency keys. The receiver accepts each.
     pub posts: SortedMap<String, Post>,
+    /// The budgets of the brokers that start from now on.
+    pub buffers: Buffers,
     brokers: SortedMap<NodeId, Broker>,
     inputs: VecDeque<(NodeId, Input)>,
     /// The origin of each request that a node has yet to answer, by its route.
@@ -50,6 +52,8 @@ pub(super) struct Site {
     slow_commands: Option<(Selector, u64)>,
     /// In the order of their arrival.
     delayed: VecDeque<Delayed>,
+    /// The node whose broker gets no reply for now, and the replies that wait for it.
+    deaf: Option<(NodeId, Vec<Input>)>,
     mode: Mode,
     last_number: u64,
     status_due_ns: u64,
@@ -109,6 +113,7 @@ impl Site {
             credential: Credential::None,
             posts: SortedMap::new(),
             streams: SortedMap::new(),
+            buffers: Buffers::default(),
             brokers: SortedMap::new(),
             inputs: VecDeque::new(),
             askers: SortedMap::new(),
@@ -117,19 +122,31 @@ impl Site {
             doomed: None,
             slow_commands: None,
             delayed: VecDeque::new(),
+            deaf: None,
             mode,
             last_number: 0,
             status_due_ns: 0,
         };
+        // A new cluster needs only a quorum.
+        let has_latecomer = mode == Mode::Production && site.gateways.len() > 2 && seed.is_multiple_of(7);
+        let latecomer = has_latecomer.then(|| site.cluster.any_node());
+        latecomer.iter().for_each(|node| site.cluster.machine(*node).is_cut_off = true);
         site.cluster.nodes().into_iter().for_each(|node| site.start_broker(node));
         let schema = if let Mode::Upgrading(schema) = mode { schema } else { Builtin::SCHEMA };
-        site.run_until("all groups to activate the newest schema", |site| {
-            let mut statuses = site.cluster.machines.values().flat_map(|machine| {
+        site.await_schema(schema)?;
+        latecomer.iter().for_each(|node| site.cluster.machine(*node).is_cut_off = false);
+        site.await_schema(schema)?;
+        Ok(site)
+    }
+
+    fn await_schema(&mut self, schema: Schema) -> Result<(), String> {
+        self.run_until("all groups to activate the newest schema", |site| {
+            let reachable = site.cluster.machines.values().filter(|machine| !machine.is_cut_off);
+            let mut statuses = reachable.flat_map(|machine| {
                 site.cluster.groups.iter().map(|init| machine.node.group_status(init.group))
             });
             statuses.all(|status| status.is_some_and(|status| status.schema == schema))
-        })?;
-        Ok(site)
+        })
     }
 
     /// Spreads the groups over five nodes, so that no two have the same voters.
@@ -246,6 +263,19 @@ impl Site {
         self.delayed.make_contiguous().order_by_key(|delayed| delayed.arrival_ns);
     }
 
+    pub(super) fn hold_replies(&mut self, node: NodeId) {
+        self.deaf = Some((node, Vec::new()));
+    }
+
+    pub(super) fn release_replies(&mut self) {
+        let (node, replies) = self.deaf.take().expect("replies are held");
+        self.inputs.extend(replies.into_iter().map(|reply| (node, reply)));
+    }
+
+    pub(super) fn has_succeeded(&self, call: CallId) -> bool {
+        matches!(self.streams[&call].ending, Some((Ok(_), _)))
+    }
+
     /// Returns the time of the first gateway's clock.
     pub(super) fn wall_ms(&self) -> i64 {
         (self.cluster.clocks(self.gateways[0]).wall.as_nanos() / MILLISECOND) as i64
@@ -329,6 +359,7 @@ impl Site {
 
     fn start_broker(&mut self, node: NodeId) {
         let mut config = Config::new(node, self.cluster.groups.clone(), TopicPolicy::default());
+        config.buffers = self.buffers;
         config.timeouts.survey = Duration::from_secs(1);
         config.timeouts.member_lease = Duration::from_secs(4);
         config.limits.batch_bytes = COMMAND_BYTES_MAX / 2;
@@ -395,8 +426,11 @@ impl Site {
         let mut effects = Vec::new();
         loop {
             for (Route(route), reply) in std::mem::take(&mut self.cluster.replies) {
-                if let Some((node, id)) = self.askers.remove(&route) {
-                    self.inputs.push_back((node, Input::Reply { id, reply: Ok(reply) }));
+                let Some((node, id)) = self.askers.remove(&route) else { continue };
+                let input = Input::Reply { id, reply: Ok(reply) };
+                match &mut self.deaf {
+                    Some((deaf, held)) if *deaf == node => held.push(input),
+                    _ => self.inputs.push_back((node, input)),
                 }
             }
             let Some((node, input)) = self.inputs.pop_front() else { return };

@@ -3,7 +3,7 @@
 use chronon_broker::api::{
     CancelEvents, Coverage, CreateGroup, Delivered, GroupLimits, GroupRequest, IfKnown, ListScheduled,
     Refused, ReplaceEvent, ScheduleWebhook, SendWebhook, SetEndpoint, SetFilteredEndpoint, SetGroupLimits,
-    SplitTopic, WebhookTiming,
+    SplitTopic, WEBHOOK_ENDPOINT, WebhookTiming,
 };
 use chronon_core::types::Nanos;
 use chronon_db::events::{Disposition, Due, EventData, Published, Rate};
@@ -103,6 +103,9 @@ pub(super) fn keep_ids(seed: u64) -> Result<(), String> {
     if !matches!(site.decided(&webhook("early", 0, replaces))?, Err(Refused::Invalid(_))) {
         return Err("a webhook to keep its host while it is scheduled".to_owned());
     }
+    if site.decided(&endpoint(&first.topic, WEBHOOK_ENDPOINT, "http://fixed.invalid:8/"))?.is_ok() {
+        return Err("the endpoint of a host's webhooks to refuse a fixed URL".to_owned());
+    }
     // A retry finds the event cancelled, so only the posts tell whether the call has worked.
     let _unknown = site.decided(&CancelEvents { topic: first.topic, event: event(&first.id, 0).name })?;
     site.call(&webhook("new", 0, replaces))?;
@@ -155,6 +158,11 @@ pub(super) fn add_endpoints(seed: u64) -> Result<(), String> {
         site.call(&SetFilteredEndpoint { endpoint, filter: Vec::new(), starts_at_latest })?;
     }
     site.call(&endpoint("a", "second", "http://second.invalid:8/"))?;
+    let filter = vec![("colour".to_owned(), "red".to_owned())];
+    let picky = endpoint("filtered", "hook", "http://filtered.invalid:8/");
+    site.create_topic(&picky.topic, 1)?;
+    site.publish(&picky.topic, event("colourless", 0))?;
+    site.call(&SetFilteredEndpoint { endpoint: picky, filter, starts_at_latest: false })?;
     expect_posts(site, &["http://a.invalid:8/"])?;
 
     site.create_topic("c", 1)?;
@@ -209,7 +217,7 @@ fn in_flow(id: &str, flow: &str) -> EventData {
     event
 }
 
-fn endpoint(topic: &str, name: &str, target: &str) -> SetEndpoint {
+pub(super) fn endpoint(topic: &str, name: &str, target: &str) -> SetEndpoint {
     SetEndpoint {
         topic: topic.to_owned(),
         name: name.to_owned(),

@@ -130,7 +130,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 let mut period =
                     self.randomness.draw(Purpose::Sink, USERS, &[self.now.as_nanos() / (SECOND / 2)]);
                 let mut handling = receiver::handle(&post, fail_ppm, &mut period, &mut draw);
-                let limits = brokers.users.endpoint_limits(setup, &post);
+                let limits = (brokers.calm.as_ref().and_then(|calm| calm.endpoint_limits(&post)))
+                    .or_else(|| brokers.users.endpoint_limits(setup, &post));
                 if let Some(host) = &mut brokers.hosts[machine] {
                     host.posting.sent(id, &post, limits, &mut brokers.users.history.findings);
                 }

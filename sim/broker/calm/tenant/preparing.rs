@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use chronon_broker::api::{
-    Claims, CreateGroup, CreateTopic, Credential, DescribeTopics, EnableAccess, GroupRequest, KeySource,
-    PublishBatch, Refused, Request, Response, SetEndpoint, SetIdentity, SetJwtIssuer, WEBHOOK_ENDPOINT,
+    Claims, CreateGroup, CreateTopic, Credential, DescribeTopics, EnableAccess, GroupLimits, GroupRequest,
+    KeySource, PublishBatch, Refused, Request, Response, SetEndpoint, SetGroupLimits, SetIdentity,
+    SetJwtIssuer, WEBHOOK_ENDPOINT,
 };
 use chronon_core::types::{Nanos, Timestamp};
 use chronon_db::catalog::PARTITIONS_MAX;
@@ -56,6 +57,11 @@ impl Tenant {
         calls.push(PublishBatch { events: (0..KEYS).map(scout).collect() }.into());
 
         match self.habits.outlet {
+            Outlet::Stream
+                if matches!(self.habits.trouble, Trouble::SlowConsumer { .. }) && turn.draw.coin() =>
+            {
+                calls.extend(self.group_with_a_timeout());
+            }
             Outlet::Stream | Outlet::Claims { .. } => calls.push(self.group().into()),
             Outlet::Fetch => {}
             Outlet::Endpoint { breaker } => {
@@ -67,11 +73,10 @@ impl Tenant {
                 } else {
                     0
                 };
-                calls.extend(
-                    (0..further).map(|index| {
-                        SetEndpoint { name: format!("more-{index}"), ..endpoint.clone() }.into()
-                    }),
-                );
+                calls.extend((0..further).map(|index| {
+                    let target = format!("{}/more-{index}", self.origin);
+                    SetEndpoint { name: format!("more-{index}"), target, ..endpoint.clone() }.into()
+                }));
                 calls.push(endpoint.into());
             }
             Outlet::Forward => {
@@ -187,6 +192,14 @@ impl Tenant {
             _ => {}
         }
         CreateGroup { topic: self.read_topic(), group: GROUP.to_owned(), options }
+    }
+
+    /// Returns a group whose jobs time out as soon as a slow consumer's leases would end.
+    fn group_with_a_timeout(&self) -> [Request; 2] {
+        let mut group = self.group();
+        let timeout = group.options.ack_timeout.replace(Nanos::from_secs(10));
+        let limits = GroupLimits { timeout, ..GroupLimits::default() };
+        [group.into(), SetGroupLimits { topic: self.read_topic(), group: GROUP.to_owned(), limits }.into()]
     }
 
     fn identity(&self, topic: &str, quota: Quota) -> SetIdentity {

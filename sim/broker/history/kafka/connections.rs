@@ -86,6 +86,13 @@ impl LaneHistory {
         self.in_call = 0;
     }
 
+    /// The connection's other partitions must make no call either, although their lanes have seen no failure.
+    pub(crate) fn check_closing(&self, is_closing: bool, findings: &mut Findings) {
+        findings.check("ConnectionOrder", is_closing || !self.has_unknown_outcome, || {
+            "expected a connection to close after a call with an unknown outcome, but it goes on".to_owned()
+        });
+    }
+
     pub(crate) fn client_left(&self, cancels_call: bool, findings: &mut Findings) {
         findings.check("ConnectionOrder", cancels_call == self.is_acknowledged, || {
             let fate = if cancels_call { "is cancelled" } else { "goes on" };

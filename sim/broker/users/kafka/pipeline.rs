@@ -196,6 +196,7 @@ impl Pipeline {
             running.waited += pause;
             running.attempt = Attempt::Due(turn.now.after(pause.as_nanos() as u64));
         } else {
+            self.history.check_closing(self.state.require_open().is_err(), &mut turn.history.findings);
             self.answer(reply, turn);
         }
     }

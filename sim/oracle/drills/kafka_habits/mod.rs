@@ -4,8 +4,8 @@ mod records;
 
 use chronon_broker::api::{
     BackupRecord, CommitOffsets, ConfigureKafka, Coverage, CreateGroup, CreateLog, CreateTopic,
-    DeleteOffsets, DeleteTopic, DescribeLogs, GetKafkaSettings, KafkaRecord, ListOffset, LogError, Produce,
-    Restore, RestoreProgress, SeekGroup, SoughtOffset,
+    DeleteOffsets, DeleteTopic, DescribeLogs, GetKafkaSettings, KafkaRecord, ListOffset, ListTopics,
+    LogError, Produce, Restore, RestoreProgress, SeekGroup, SoughtOffset,
 };
 use chronon_broker::records::{BatchWriter, Headers, ProducedBatch, Record};
 use chronon_core::types::Nanos;
@@ -49,6 +49,7 @@ fn outlive_a_topic(site: &mut Site) -> Result<(), String> {
     let create =
         CreateLog { topic: LOG.to_owned(), partitions: Some(1), settings: Vec::new(), validates_only: false };
     site.call(&create)?.map_err(|error| error.to_string())?;
+    expect("the retention of a new log", site.call(&ListTopics)?[0].topic.config.retention, Retention::Log)?;
     let older = new_producer(site)?;
     expect("a first batch", produce(site, older, 0)?, Ok(Some(0)))?;
     recreate_unnoticed(site, &create)?;

@@ -167,7 +167,7 @@ impl Users {
         (self.first_open + self.pick(&[0, 1, 1, 1, 1, 1, 2, 2, 2, 3]) - 1).max(1)
     }
 
-    fn log(&self) -> LogId {
+    pub(super) fn log(&self) -> LogId {
         LogId { topic: self.topic.clone(), id: self.topic_id }
     }
 }

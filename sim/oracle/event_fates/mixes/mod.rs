@@ -9,6 +9,7 @@ mod logs;
 mod publishers;
 pub(super) mod run;
 pub(super) mod samples;
+mod stories;
 #[cfg(test)]
 mod tests;
 mod tiering;
@@ -24,6 +25,7 @@ use chronon_db::model::PartitionName;
 use self::jobs::Theme;
 use self::run::{Line, Order, Run};
 use self::samples::MS;
+use self::stories::{JOB_STORIES, STORIES, Step};
 use self::tiering::Tiering;
 use super::Compared;
 use super::broken::Broken;
@@ -93,6 +95,19 @@ impl Users {
             theme,
             groups: ["g", if theme.is_some() && seed.is_multiple_of(7) { "endpoint:h" } else { "h" }],
         }
+    }
+
+    /// Returns the first steps of the mix, one for each entry. Half of the mixes have none.
+    fn draw_story(&mut self) -> Vec<Step> {
+        let stories = if self.theme.is_some() { &JOB_STORIES[..] } else { &STORIES[..] };
+        let story = if self.draw.coin() { self.pick(stories) } else { &[] };
+        story.iter().flat_map(|(count, step)| std::iter::repeat_n(*step, *count)).collect()
+    }
+
+    fn story_line(&mut self, step: Step) -> Line {
+        self.at_ns += self.draw.between(1, 30 * MS);
+        let orders = Vec::from_iter(step(self));
+        Line { at_ns: self.at_ns, orders }
     }
 
     /// Draws the next entry. Timers fire late at times, and some entries have several commands.
@@ -199,10 +214,14 @@ fn run_observed(mix: Mix, observe: &mut dyn FnMut(&EventsAnswer)) -> Result<Comp
             actions.extend(std::iter::repeat_n(*action, *weight));
         }
     }
+    let story = users.draw_story();
     let mut history = Vec::new();
     for index in 0..ENTRIES {
-        let line = users.next_line(&actions);
-        let applied = apply(&mut users.run, &line, audits(mix.seed, index));
+        let line = match story.get(index) {
+            Some(step) => users.story_line(*step),
+            None => users.next_line(&actions),
+        };
+        let applied = apply(&mut users.run, &line, audits(mix.seed, index) || index < story.len());
         for (order, outcome) in line.orders.iter().zip(applied.iter().flatten()) {
             if let Outcome::Done(answer) = outcome
                 && is_about_logs(&order.command)

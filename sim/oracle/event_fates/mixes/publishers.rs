@@ -166,6 +166,10 @@ impl Users {
         {
             return used.message_id;
         }
+        self.new_id()
+    }
+
+    pub(super) fn new_id(&mut self) -> String {
         self.id_count += 1;
         let id = format!("m{}", self.id_count);
         self.use_id(id.clone());

@@ -14,7 +14,6 @@ impl Users {
     /// Creates the topic, or draws all of its limits anew. Each is narrow at times.
     pub(super) fn configure(&mut self) -> Option<EventsCommand> {
         let mut config = TopicConfig {
-            revision: self.revision,
             payload_bytes_max: self.pick(&[10, 1000, 1000, 1000, 1000]),
             pending_max: self.pick(&[2, 1000, 1000]),
             dedup_window: self.span(&[0, 50, 400, 3_600_000]),
@@ -32,7 +31,6 @@ impl Users {
         // Narrow limits would leave few events to take turns.
         if self.theme.is_some_and(|theme| theme != Theme::Everything) {
             config = TopicConfig {
-                revision: self.revision,
                 dead_max: config.dead_max,
                 retention: Retention::Queue(3),
                 ..TopicConfig::default()
@@ -44,8 +42,13 @@ impl Users {
         } else if self.theme.is_some() {
             config.retain_bytes = None;
         }
+        Some(self.open(config))
+    }
+
+    pub(super) fn open(&mut self, mut config: TopicConfig) -> EventsCommand {
+        config.revision = self.revision;
         self.revision += 1;
-        Some(EventsCommand::Open { topic: self.topic.clone(), config, id: self.topic_id })
+        EventsCommand::Open { topic: self.topic.clone(), config, id: self.topic_id }
     }
 
     pub(super) fn retain(&mut self) -> Option<EventsCommand> {

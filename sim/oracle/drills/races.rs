@@ -1,0 +1,280 @@
+//! Brokers meet a late reply, a stale cache or a rival (`ReplyTrue`). Random calls and faults seldom hit these windows.
+
+use std::time::Duration;
+
+use chronon_broker::api::{
+    BackupRecord, Claim, DeleteTopic, DescribeTopics, GroupRequest, PauseGroup, Publish, SetEndpoint,
+    SplitTopic, WhenFull,
+};
+use chronon_core::types::{Nanos, NodeId};
+use chronon_db::events::{Disposition, EventData, EventsCommand, Published, Start};
+
+use super::backlog::settle;
+use super::site::{GROUP, Site, event};
+use super::whole_topic::endpoint;
+use crate::random::{Purpose, Randomness};
+use crate::time::{MILLISECOND, SECOND};
+
+type Race = fn(&mut Site) -> Result<(), String>;
+
+pub(super) fn run(seed: u64) -> Result<(), String> {
+    let (nodes, race) = *Randomness::new(seed, 0).draw(Purpose::Workload, 0, &[]).pick(&RACES);
+    race(&mut Site::start(seed, &[nodes])?)
+}
+
+/// Each race with its number of nodes.
+const RACES: [(u64, Race); 10] = [
+    (3, change_an_endpoint_twice),
+    (3, publish_behind_a_lookup),
+    (3, lose_the_reply_to_a_publish),
+    (3, publish_to_a_recreated_topic),
+    (3, claim_with_other_options),
+    (3, claim_at_latest_across_a_split),
+    (3, restart_a_primary),
+    (1, fill_the_budget),
+    (1, pause_queued_forwards),
+    (1, back_up_amid_a_forward),
+];
+
+fn change_an_endpoint_twice(site: &mut Site) -> Result<(), String> {
+    site.create_topic(TOPIC, 1)?;
+    site.call(&endpoint(TOPIC, "hook", "http://hook.invalid:8/"))?;
+    let unchanged = endpoint(TOPIC, "hook", "");
+    let changes = [
+        SetEndpoint { concurrency: Some(7), ..unchanged.clone() },
+        SetEndpoint { rate_per_s: Some(9), ..unchanged },
+    ];
+    let mut calls = Vec::new();
+    for (node, change) in site.cluster.nodes().into_iter().zip(changes) {
+        site.gateways = vec![node];
+        calls.push(site.open(change));
+    }
+    site.run_until("two changes of an endpoint to succeed", |site| {
+        calls.iter().all(|call| site.has_succeeded(*call))
+    })?;
+    let topics = site.call(&DescribeTopics { topic: Some(TOPIC.to_owned()) })?;
+    let changed = &topics[0].topic.topic.endpoints[0];
+    if (changed.concurrency, changed.rate) != (7, 9) {
+        return Err(format!("an endpoint to keep both changes, but it is {changed:?}"));
+    }
+    Ok(())
+}
+
+/// The topic is created while its broker waits for the answer that it does not exist.
+fn publish_behind_a_lookup(site: &mut Site) -> Result<(), String> {
+    let deaf = site.cluster.any_node();
+    site.gateways = vec![deaf];
+    site.hold_replies(deaf);
+    site.open(publish(event("early", 0)));
+    site.run_for(100 * MILLISECOND);
+    site.gateways = others(site, deaf);
+    site.create_topic(TOPIC, 1)?;
+    site.gateways = vec![deaf];
+    let call = site.open(publish(event("late", 0)));
+    site.run_for(100 * MILLISECOND);
+    site.release_replies();
+    site.run_until("a publish after the creation of its topic to succeed", |site| site.has_succeeded(call))
+}
+
+fn lose_the_reply_to_a_publish(site: &mut Site) -> Result<(), String> {
+    let deaf = site.cluster.any_node();
+    site.gateways = vec![deaf];
+    site.create_topic(TOPIC, 1)?;
+    site.publish(TOPIC, event("opens a session", 0))?;
+    site.hold_replies(deaf);
+    let call = site.open(publish(EventData { allow_duplicate: true, ..event("retried", 0) }));
+    site.run_for(3 * SECOND);
+    site.release_replies();
+    site.run_until("a retried publish to succeed", |site| site.has_succeeded(call))?;
+    let topics = site.call(&DescribeTopics { topic: Some(TOPIC.to_owned()) })?;
+    match topics[0].partitions[0].view.as_ref().map(|view| view.next_offset) {
+        Some(2) => Ok(()),
+        count => Err(format!("two publishes to store two events, but the topic has {count:?}")),
+    }
+}
+
+fn publish_to_a_recreated_topic(site: &mut Site) -> Result<(), String> {
+    site.create_topic(TOPIC, 2)?;
+    let laggard = freeze_a_cache(site)?;
+    // Each new topic begins in another consensus group.
+    for _ in 0..site.cluster.draw.between(1, 2) {
+        site.call(&DeleteTopic { topic: TOPIC.to_owned() })?;
+        site.create_topic(TOPIC, 3)?;
+    }
+    for index in 0..EVENTS {
+        let event = event(&format!("order {index}"), 0);
+        site.gateways = vec![laggard];
+        site.publish(TOPIC, event.clone())?;
+        site.gateways = others(site, laggard);
+        let repeated = site.publish(TOPIC, event)?;
+        if !matches!(repeated, Published::Duplicate { .. }) {
+            return Err(format!(
+                "an id to be stored once in a new topic, but its repetition is {repeated:?}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The first claim ends before it has visited every partition.
+fn claim_with_other_options(site: &mut Site) -> Result<(), String> {
+    site.create_topic(TOPIC, 2)?;
+    publish_events(site)?;
+    let ack_timeout = Nanos::from_secs(600);
+    let mut options = GroupRequest { ack_timeout: Some(ack_timeout), ..GroupRequest::default() };
+    for _ in 0..EVENTS {
+        let claimed = site.call(&claim(std::mem::take(&mut options)))?.deliveries;
+        if let Some(delivered) = claimed.iter().find(|delivered| delivered.ack_timeout != ack_timeout) {
+            return Err(format!(
+                "the options of a group's first claim in all partitions, but got {delivered:?}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The group is created by a broker that does not know of the split.
+fn claim_at_latest_across_a_split(site: &mut Site) -> Result<(), String> {
+    site.create_topic(TOPIC, 1)?;
+    let laggard = freeze_a_cache(site)?;
+    site.call(&SplitTopic {
+        topic: TOPIC.to_owned(),
+        partition_ids: Vec::new(),
+        moves_keys: true,
+        from: Some(1),
+    })?;
+    let at_latest = claim(GroupRequest { start: Some(Start::Latest), ..GroupRequest::default() });
+    site.gateways = vec![laggard];
+    site.call(&at_latest)?;
+    site.gateways = others(site, laggard);
+    publish_events(site)?;
+    for count in 0..EVENTS {
+        let claimed = site.call(&at_latest)?.deliveries;
+        if claimed.is_empty() {
+            return Err(format!("a group at `latest` to get all {EVENTS} later events, but it got {count}"));
+        }
+        settle(site, &claimed, &Disposition::Ack)?;
+    }
+    Ok(())
+}
+
+/// A node that has restarted leads no group, and must get one.
+fn restart_a_primary(site: &mut Site) -> Result<(), String> {
+    let leads = |site: &Site, id: NodeId| {
+        site.cluster.groups.iter().any(|init| site.cluster.machines[&id].node.leader(init.group) == Some(id))
+    };
+    let node = site.cluster.any_node();
+    site.cluster.machine(node).is_cut_off = true;
+    site.run_for(5 * SECOND);
+    site.cluster.machine(node).is_cut_off = false;
+    site.restart(node);
+    site.run_for(5 * SECOND);
+    site.run_until("a restarted node to lead a group", |site| leads(site, node))
+}
+
+/// A publish counts against the budget until it is answered.
+fn fill_the_budget(site: &mut Site) -> Result<(), String> {
+    let node = site.cluster.any_node();
+    let large = |index| EventData { payload: vec![0; 1000].into(), ..event(&format!("order {index}"), 0) };
+    site.buffers.publishes = 4000;
+    site.restart(node);
+    site.create_topic(TOPIC, 1)?;
+    site.publish(TOPIC, large(EVENTS))?;
+    site.hold_replies(node);
+    let mut calls = Vec::new();
+    for index in 0..EVENTS {
+        calls.push(site.open(Publish { when_full: WhenFull::Refuse, ..publish(large(index)) }));
+        site.run_for(50 * MILLISECOND);
+    }
+    match calls.iter().filter(|call| site.streams[call].ending.is_none()).count() {
+        1..4 => Ok(()),
+        count => Err(format!(
+            "a budget of 4,000 bytes to hold up to three publishes of over 1,000, but {count} wait"
+        )),
+    }
+}
+
+fn pause_queued_forwards(site: &mut Site) -> Result<(), String> {
+    let is_forward = |body: &[u8]| matches!(EventsCommand::decode(body), Ok(EventsCommand::Forward { .. }));
+    forward_to_a_copy(site)?;
+    site.delay_commands(is_forward, HELD_NS);
+    site.publish(TOPIC, event("sent", 0))?;
+    site.run_until("a forward", |site| site.has_delayed(is_forward))?;
+    site.publish(TOPIC, event("queued", 0))?;
+    site.run_for(200 * MILLISECOND);
+    site.call(&PauseGroup { topic: TOPIC.to_owned(), group: "endpoint:onward".to_owned(), pauses: true })?;
+    site.run_for(SECOND);
+    site.delay_commands(is_forward, 0);
+    site.hasten_delayed(is_forward);
+    site.run_until("a forward that was on its way to arrive", |site| !site.deliveries.is_empty())?;
+    site.run_for(SECOND);
+    match site.deliveries_of(COPY, "queued").next() {
+        None => Ok(()),
+        Some(_) => Err("a pause to stop a forward that waits for an earlier one, but it arrived".to_owned()),
+    }
+}
+
+/// The target has an event whose acknowledgement is still on its way to the source.
+fn back_up_amid_a_forward(site: &mut Site) -> Result<(), String> {
+    let is_ack = |body: &[u8]| {
+        matches!(EventsCommand::decode(body), Ok(EventsCommand::Settle { topic, settlements, .. })
+            if topic.topic == TOPIC && !settlements.is_empty())
+    };
+    forward_to_a_copy(site)?;
+    site.delay_commands(is_ack, HELD_NS);
+    site.publish(TOPIC, event("forwarded", 0))?;
+    site.run_until("a forward to arrive", |site| !site.deliveries.is_empty())?;
+    let is_open = |record: &BackupRecord| matches!(record, BackupRecord::Event(saved) if saved.topic == TOPIC && saved.endings.is_empty());
+    if site.back_up()?.iter().any(is_open) {
+        return Err("a backup to end a forward that has arrived, but a restore would repeat it".to_owned());
+    }
+    Ok(())
+}
+
+fn forward_to_a_copy(site: &mut Site) -> Result<(), String> {
+    site.create_topic(TOPIC, 1)?;
+    site.create_topic(COPY, 1)?;
+    site.consume(COPY);
+    site.call(&endpoint(TOPIC, "onward", &format!("topic:{COPY}"))).map(drop)
+}
+
+/// Lets one broker cache the topic, and keeps later changes of the catalog from its node. The other nodes become the gateways.
+fn freeze_a_cache(site: &mut Site) -> Result<NodeId, String> {
+    let laggard = site.cluster.any_node();
+    site.gateways = vec![laggard];
+    site.publish(TOPIC, event("fills the cache", 0))?;
+    site.run_for(SECOND);
+    site.cluster.isolated.insert((laggard, site.cluster.init.group));
+    site.gateways = others(site, laggard);
+    Ok(laggard)
+}
+
+fn others(site: &Site, excluded: NodeId) -> Vec<NodeId> {
+    site.cluster.nodes().into_iter().filter(|node| *node != excluded).collect()
+}
+
+fn publish_events(site: &mut Site) -> Result<(), String> {
+    (0..EVENTS).try_for_each(|index| site.publish(TOPIC, event(&format!("order {index}"), 0)).map(drop))
+}
+
+fn publish(event: EventData) -> Publish {
+    Publish { topic: TOPIC.to_owned(), event, when_full: WhenFull::Wait }
+}
+
+fn claim(options: GroupRequest) -> Claim {
+    Claim {
+        topic: TOPIC.to_owned(),
+        group: GROUP.to_owned(),
+        options,
+        worker: "worker".to_owned(),
+        count: 1,
+        wait: Duration::from_secs(1),
+    }
+}
+
+const TOPIC: &str = "orders";
+const COPY: &str = "copies";
+/// Enough to reach every partition.
+const EVENTS: usize = 8;
+/// Longer than any race.
+const HELD_NS: u64 = 60 * SECOND;
