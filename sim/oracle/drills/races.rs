@@ -7,7 +7,7 @@ use chronon_broker::api::{
     SplitTopic, WhenFull,
 };
 use chronon_core::types::{Nanos, NodeId};
-use chronon_db::events::{Disposition, EventData, EventsCommand, Published, Start};
+use chronon_db::events::{Disposition, EventData, EventsCommand, Start};
 
 use super::backlog::settle;
 use super::site::{GROUP, Site, event};
@@ -86,34 +86,30 @@ fn lose_the_reply_to_a_publish(site: &mut Site) -> Result<(), String> {
     site.run_for(3 * SECOND);
     site.release_replies();
     site.run_until("a retried publish to succeed", |site| site.has_succeeded(call))?;
-    let topics = site.call(&DescribeTopics { topic: Some(TOPIC.to_owned()) })?;
-    match topics[0].partitions[0].view.as_ref().map(|view| view.next_offset) {
-        Some(2) => Ok(()),
-        count => Err(format!("two publishes to store two events, but the topic has {count:?}")),
-    }
+    expect_stored(site, 2)
 }
 
+/// A broker has the topic in its cache, and hears nothing while it is replaced.
 fn publish_to_a_recreated_topic(site: &mut Site) -> Result<(), String> {
+    let deaf = site.cluster.any_node();
+    site.gateways = vec![deaf];
     site.create_topic(TOPIC, 2)?;
-    let laggard = freeze_a_cache(site)?;
+    publish_events(site)?;
+    site.hold_replies(deaf);
+    site.gateways = others(site, deaf);
     // Each new topic begins in another consensus group.
     for _ in 0..site.cluster.draw.between(1, 2) {
         site.call(&DeleteTopic { topic: TOPIC.to_owned() })?;
         site.create_topic(TOPIC, 3)?;
     }
-    for index in 0..EVENTS {
-        let event = event(&format!("order {index}"), 0);
-        site.gateways = vec![laggard];
-        site.publish(TOPIC, event.clone())?;
-        site.gateways = others(site, laggard);
-        let repeated = site.publish(TOPIC, event)?;
-        if !matches!(repeated, Published::Duplicate { .. }) {
-            return Err(format!(
-                "an id to be stored once in a new topic, but its repetition is {repeated:?}"
-            ));
-        }
-    }
-    Ok(())
+    site.gateways = vec![deaf];
+    let calls = Vec::from_iter((0..EVENTS).map(|index| site.open(publish(order(index)))));
+    site.run_for(100 * MILLISECOND);
+    site.release_replies();
+    site.run_until("publishes to end", |site| calls.iter().all(|call| site.streams[call].ending.is_some()))?;
+    site.gateways = others(site, deaf);
+    publish_events(site)?;
+    expect_stored(site, EVENTS as u64)
 }
 
 /// The first claim ends before it has visited every partition.
@@ -133,20 +129,24 @@ fn claim_with_other_options(site: &mut Site) -> Result<(), String> {
     Ok(())
 }
 
-/// The group is created by a broker that does not know of the split.
+/// The group is created after the child has copied its parent's groups.
 fn claim_at_latest_across_a_split(site: &mut Site) -> Result<(), String> {
-    site.create_topic(TOPIC, 1)?;
-    let laggard = freeze_a_cache(site)?;
-    site.call(&SplitTopic {
-        topic: TOPIC.to_owned(),
-        partition_ids: Vec::new(),
-        moves_keys: true,
-        from: Some(1),
-    })?;
+    let is_fence = |body: &[u8]| matches!(EventsCommand::decode(body), Ok(EventsCommand::Fence { .. }));
+    let split =
+        SplitTopic { topic: TOPIC.to_owned(), partition_ids: Vec::new(), moves_keys: true, from: Some(1) };
     let at_latest = claim(GroupRequest { start: Some(Start::Latest), ..GroupRequest::default() });
-    site.gateways = vec![laggard];
-    site.call(&at_latest)?;
-    site.gateways = others(site, laggard);
+    site.create_topic(TOPIC, 1)?;
+    site.delay_commands(is_fence, HELD_NS);
+    site.open(split.clone());
+    site.run_until("a split to fence its parent", |site| site.has_delayed(is_fence))?;
+    let call = site.open(at_latest.clone());
+    site.run_for(1500 * MILLISECOND);
+    site.delay_commands(is_fence, 0);
+    site.hasten_delayed(is_fence);
+    site.run_until("a claim during a split to succeed", |site| site.has_succeeded(call))?;
+    site.call(&split)?;
+    // Each broker learns of the child.
+    site.run_for(SECOND);
     publish_events(site)?;
     for count in 0..EVENTS {
         let claimed = site.call(&at_latest)?.deliveries;
@@ -175,7 +175,7 @@ fn restart_a_primary(site: &mut Site) -> Result<(), String> {
 /// A publish counts against the budget until it is answered.
 fn fill_the_budget(site: &mut Site) -> Result<(), String> {
     let node = site.cluster.any_node();
-    let large = |index| EventData { payload: vec![0; 1000].into(), ..event(&format!("order {index}"), 0) };
+    let large = |index| EventData { payload: vec![0; 1000].into(), ..order(index) };
     site.buffers.publishes = 4000;
     site.restart(node);
     site.create_topic(TOPIC, 1)?;
@@ -238,23 +238,26 @@ fn forward_to_a_copy(site: &mut Site) -> Result<(), String> {
     site.call(&endpoint(TOPIC, "onward", &format!("topic:{COPY}"))).map(drop)
 }
 
-/// Lets one broker cache the topic, and keeps later changes of the catalog from its node. The other nodes become the gateways.
-fn freeze_a_cache(site: &mut Site) -> Result<NodeId, String> {
-    let laggard = site.cluster.any_node();
-    site.gateways = vec![laggard];
-    site.publish(TOPIC, event("fills the cache", 0))?;
-    site.run_for(SECOND);
-    site.cluster.isolated.insert((laggard, site.cluster.init.group));
-    site.gateways = others(site, laggard);
-    Ok(laggard)
-}
-
 fn others(site: &Site, excluded: NodeId) -> Vec<NodeId> {
     site.cluster.nodes().into_iter().filter(|node| *node != excluded).collect()
 }
 
+fn expect_stored(site: &mut Site, expected: u64) -> Result<(), String> {
+    let topics = site.call(&DescribeTopics { topic: Some(TOPIC.to_owned()) })?;
+    let count: u64 =
+        topics[0].partitions.iter().flat_map(|state| &state.view).map(|view| view.next_offset).sum();
+    if count != expected {
+        return Err(format!("{expected} events to be stored once each, but the topic has {count}"));
+    }
+    Ok(())
+}
+
 fn publish_events(site: &mut Site) -> Result<(), String> {
-    (0..EVENTS).try_for_each(|index| site.publish(TOPIC, event(&format!("order {index}"), 0)).map(drop))
+    (0..EVENTS).try_for_each(|index| site.publish(TOPIC, order(index)).map(drop))
+}
+
+fn order(index: usize) -> EventData {
+    event(&format!("order {index}"), 0)
 }
 
 fn publish(event: EventData) -> Publish {

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use chronon_broker::membership::{GroupRebuild, plan_rebuild};
-use chronon_core::node::{AdminOp, AdminRequest, NodeFacts, NodeInput, RepairRequest, Route};
+use chronon_core::node::{
+    AdminOp, AdminRequest, Digests, NodeFacts, NodeInput, PeerMessage, RepairRequest, Route,
+};
 use chronon_core::types::{EntryHeader, Epoch, GroupId, MembershipChange, NodeId, Op};
 use chronon_db::placement::Members;
 
-use super::cluster::{Cluster, Machine, RECOVERY_NS};
+use super::cluster::{Cluster, Machine, RECOVERY_NS, TICK_NS};
 use crate::time::MILLISECOND;
 
 /// A try is cheap, and its races are rare.
@@ -150,9 +152,22 @@ fn rebuild(cluster: &mut Cluster, lost: &[NodeId], placed: Option<&Members>) -> 
         };
         refusal = plan.voters.iter().find_map(|voter| cluster.repair(*voter, &plan.request).err());
         let pause_ms = *cluster.draw.pick(&[10, 30, 200]);
-        cluster.run_for(pause_ms * MILLISECOND);
+        compare_digests_for(cluster, pause_ms * MILLISECOND);
     }
     Err(format!("the rebuild to end, but it does not; the last refusal is {refusal:?}"))
+}
+
+/// Lets the survivors compare their digests at each tick, so that a comparison meets every stage of the rebuild.
+fn compare_digests_for(cluster: &mut Cluster, span_ns: u64) {
+    let question =
+        PeerMessage::Digests(Digests { group: cluster.init.group, asks: true, checkpoints: Vec::new() });
+    let nodes = cluster.nodes();
+    for _ in 0..span_ns / TICK_NS {
+        for (&from, &to) in nodes.iter().zip(&nodes[1..]) {
+            cluster.step(to, NodeInput::Message { from, message: question.clone() });
+        }
+        cluster.run_for(TICK_NS);
+    }
 }
 
 pub(super) fn plan(

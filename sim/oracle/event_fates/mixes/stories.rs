@@ -66,7 +66,10 @@ const TWO_TIME_PAGES: Story = &[
 /// A member leaves during the last attempts of its keys, whose next events may be on disk.
 const LEAVING_MEMBER: Story = &[
     (1, Users::open_queue),
-    (4, Users::publish_three),
+    (1, |users| {
+        let events = (0..400).map(|index| users.ready_event(&format!("k{}", index % 100))).collect();
+        users.publish_all(events)
+    }),
     (1, |users| users.attach("g", ANNE, last_attempt_options())),
     (1, |users| users.attach("g", BERT, last_attempt_options())),
     (IDLE_ENTRIES, |_| None),
@@ -76,6 +79,8 @@ const LEAVING_MEMBER: Story = &[
             EventsCommand::Detach { topic: users.topic.clone(), group, member, begun: delivery.grant }.into(),
         )
     }),
+    // So many events would slow the rest of the mix down.
+    (1, |users| Some(users.close().into())),
 ];
 
 /// A running job is cancelled while another waits for its place.
@@ -159,7 +164,7 @@ impl Users {
             options,
             insists: false,
             member,
-            credits: 3,
+            credits: 600,
             lease: MINUTE,
             worker: None,
         };

@@ -97,11 +97,14 @@ impl Users {
             }
             // The deletion of the previous topic arrives late.
             2 => EventsCommand::Close { topic, id: id - 1 },
-            _ => {
-                self.topic_id += 2;
-                EventsCommand::Close { topic, id }
-            }
+            _ => self.close(),
         })
+    }
+
+    pub(super) fn close(&mut self) -> EventsCommand {
+        let id = self.topic_id;
+        self.topic_id += 2;
+        EventsCommand::Close { topic: self.topic.clone(), id }
     }
 
     pub(super) fn has_topic(&self) -> bool {
