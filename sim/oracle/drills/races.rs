@@ -10,7 +10,7 @@ use chronon_core::types::{Nanos, NodeId};
 use chronon_db::events::{Disposition, EventData, EventsCommand, Start};
 
 use super::backlog::settle;
-use super::site::{GROUP, Site, event};
+use super::site::{GROUP, Site, event, has_text};
 use super::whole_topic::endpoint;
 use crate::random::{Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND};
@@ -89,25 +89,21 @@ fn lose_the_reply_to_a_publish(site: &mut Site) -> Result<(), String> {
     expect_stored(site, 2)
 }
 
-/// A broker has the topic in its cache, and hears nothing while it is replaced.
+/// The topic is replaced while publishes are on their way to its old partitions.
 fn publish_to_a_recreated_topic(site: &mut Site) -> Result<(), String> {
-    let deaf = site.cluster.any_node();
-    site.gateways = vec![deaf];
+    let is_publish = |body: &[u8]| has_text(body, "order ");
     site.create_topic(TOPIC, 2)?;
-    publish_events(site)?;
-    site.hold_replies(deaf);
-    site.gateways = others(site, deaf);
+    site.delay_commands(is_publish, HELD_NS);
+    let calls = Vec::from_iter((0..EVENTS).map(|index| site.open(publish(order(index)))));
+    site.run_until("a publish to be sent", |site| site.has_delayed(is_publish))?;
     // Each new topic begins in another consensus group.
     for _ in 0..site.cluster.draw.between(1, 2) {
         site.call(&DeleteTopic { topic: TOPIC.to_owned() })?;
         site.create_topic(TOPIC, 3)?;
     }
-    site.gateways = vec![deaf];
-    let calls = Vec::from_iter((0..EVENTS).map(|index| site.open(publish(order(index)))));
-    site.run_for(100 * MILLISECOND);
-    site.release_replies();
+    site.delay_commands(is_publish, 0);
+    site.hasten_delayed(is_publish);
     site.run_until("publishes to end", |site| calls.iter().all(|call| site.streams[call].ending.is_some()))?;
-    site.gateways = others(site, deaf);
     publish_events(site)?;
     expect_stored(site, EVENTS as u64)
 }

@@ -67,7 +67,7 @@ const TWO_TIME_PAGES: Story = &[
 const LEAVING_MEMBER: Story = &[
     (1, Users::open_queue),
     (1, |users| {
-        let events = (0..400).map(|index| users.ready_event(&format!("k{}", index % 100))).collect();
+        let events = (0..40).map(|index| users.ready_event(&format!("k{}", index % 10))).collect();
         users.publish_all(events)
     }),
     (1, |users| users.attach("g", ANNE, last_attempt_options())),
@@ -79,8 +79,6 @@ const LEAVING_MEMBER: Story = &[
             EventsCommand::Detach { topic: users.topic.clone(), group, member, begun: delivery.grant }.into(),
         )
     }),
-    // So many events would slow the rest of the mix down.
-    (1, |users| Some(users.close().into())),
 ];
 
 /// A running job is cancelled while another waits for its place.
@@ -164,7 +162,7 @@ impl Users {
             options,
             insists: false,
             member,
-            credits: 600,
+            credits: 10,
             lease: MINUTE,
             worker: None,
         };

@@ -97,14 +97,11 @@ impl Users {
             }
             // The deletion of the previous topic arrives late.
             2 => EventsCommand::Close { topic, id: id - 1 },
-            _ => self.close(),
+            _ => {
+                self.topic_id += 2;
+                EventsCommand::Close { topic, id }
+            }
         })
-    }
-
-    pub(super) fn close(&mut self) -> EventsCommand {
-        let id = self.topic_id;
-        self.topic_id += 2;
-        EventsCommand::Close { topic: self.topic.clone(), id }
     }
 
     pub(super) fn has_topic(&self) -> bool {
