@@ -102,9 +102,9 @@ fn publish_to_a_recreated_topic(site: &mut Site) -> Result<(), String> {
         site.create_topic(TOPIC, 3)?;
     }
     site.delay_commands(is_publish, 0);
+    publish_events(site)?;
     site.hasten_delayed(is_publish);
     site.run_until("publishes to end", |site| calls.iter().all(|call| site.streams[call].ending.is_some()))?;
-    publish_events(site)?;
     expect_stored(site, EVENTS as u64)
 }
 
