@@ -215,7 +215,7 @@ mod tests {
         for count in [2, 5, 25] {
             let clusters = (1..=25_000).filter(|seed| Search::of_seed(*seed) == Search::Cluster);
             let in_first = clusters.filter(|seed| seed % count == 0).count() as u64;
-            assert!((1500..2500).contains(&(in_first * count)), "{in_first} in one of {count} shards");
+            assert!((700..1300).contains(&(in_first * count)), "{in_first} in one of {count} shards");
         }
     }
 

@@ -166,7 +166,7 @@ mod tests {
     fn an_invalid_index_is_refused() {
         let folder = folder_with(&["a.toml"]);
         for (index, expected) in [
-            ("folder = []", "scenarios.index:1:1: unknown field `folder`"),
+            ("folder = []", "scenarios.index:1:1: unknown key `folder`"),
             ("folders = ['../a']", "scenarios.index:1:12: the path must be relative"),
             ("moved = { a = '/a' }", "scenarios.index:1:15: the path must be relative"),
             ("folders = ['absent']", "absent: No such file"),

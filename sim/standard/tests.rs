@@ -71,7 +71,7 @@ fn a_field_with_one_value_is_found_at_any_depth() {
 #[test]
 fn seeds_vary_every_setting() {
     let mut values = Values::default();
-    for mut setup in setups(120) {
+    for mut setup in setups(120).chain(setups_of(Search::Brokers, 1)) {
         (setup.plan, setup.changes) = Default::default();
         values.note("setup", &setup);
     }

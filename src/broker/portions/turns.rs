@@ -57,8 +57,7 @@ impl Turns {
         };
         let mut turn = self.by_scope.get(&scope).copied().unwrap_or_else(new_turn);
         if turn.usage == Usage::Idle {
-            // A claim joins no group until it can get an event. So all idle scopes have one order, in which the first
-            // partition with work has every portion that it needs.
+            // All idle scopes have one order, so that the first claim mostly finds every portion in one partition.
             let first = now.as_secs() / IDLE_TURN.as_secs() % u64::from(partition_count);
             turn.first = u32::try_from(first).expect("it is below the count");
         }

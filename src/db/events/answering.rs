@@ -126,7 +126,7 @@ impl EventsState {
             }
             EventsQuery::Buffered { topic, group } => {
                 let (partition, number) = self.group_of(topic, group)?;
-                EventsView::Buffered(partition.has_buffered(number))
+                EventsView::Buffered(partition.is_worth_a_claim(number))
             }
             EventsQuery::StaleSettlement { topic, group } => {
                 let found = self.partition_of(topic)?.present().find(|(_, known)| known.head.name == *group);
@@ -217,9 +217,9 @@ impl EventsState {
                 let Some(group) = partition.groups.get(&number) else { return true };
                 group.member(*member).is_none() || group.in_flight_of(*member, *after).next().is_some()
             }
-            EventsQuery::Buffered { topic, group } => {
-                self.group_of(topic, group).is_none_or(|(partition, number)| partition.has_buffered(number))
-            }
+            EventsQuery::Buffered { topic, group } => self
+                .group_of(topic, group)
+                .is_none_or(|(partition, number)| partition.is_worth_a_claim(number)),
             EventsQuery::Watch { topic, event, known } => {
                 self.partition_of(topic).is_none_or(|partition| partition.event(event) != *known)
             }

@@ -78,6 +78,13 @@ impl Partition {
         !self.config.is_paused && self.groups.get(&number).is_some_and(may_grant)
     }
 
+    /// Returns true if a claim might get a delivery now, or would make brokers move a limit here.
+    pub(super) fn is_worth_a_claim(&self, number: u32) -> bool {
+        let awaits_member = |group: &Group| !group.head.is_paused && group.awaits_member(self.stable_end());
+        self.has_buffered(number)
+            || !self.config.is_paused && self.groups.get(&number).is_some_and(awaits_member)
+    }
+
     pub(super) fn event(&self, event: &EventName) -> Option<EventView> {
         self.ids.get(NameHash::of(event)).map(|named| self.event_view(named))
     }

@@ -174,7 +174,7 @@ requests! {
             /// The last grant that the member has seen.
             after: GrantId,
         } -> Whole,
-        /// Checks for events that wait to be granted. As a long poll, it waits until there is one.
+        /// Checks whether a claim is worth its command. As a long poll, it waits until it is.
         Buffered { topic: PartitionName, group: String } -> Buffered,
         /// Asks when a consumer last settled too late.
         StaleSettlement { topic: PartitionName, group: String } -> StaleSettlement,

@@ -83,6 +83,24 @@ fn a_flow_away_from_its_home_asks_for_a_loan_and_keeps_to_it() {
 }
 
 #[test]
+fn a_claim_joins_a_group_without_members_whose_events_wait_for_a_loan() {
+    let flow = flow_hash("a");
+    let is_worth_a_claim = |fixture: &Fixture| {
+        fixture.job_view(EventsQuery::Buffered { topic: "t".into(), group: "g".to_string() })
+            == EventsView::Buffered(true)
+    };
+    let mut fixture = with_calls(vec![call("any", "a")]);
+    fixture.divide(flow_concurrency(1), flow, false);
+    assert_eq!(fixture.claim_seqs(1), []);
+    assert!(!is_worth_a_claim(&fixture));
+    fixture.pass(60_000);
+    assert!(!fixture.holdings(flow).has_members);
+    assert!(is_worth_a_claim(&fixture));
+    assert_eq!(fixture.claim_seqs(1), []);
+    assert!(fixture.holdings(flow).has_members);
+}
+
+#[test]
 fn a_home_does_without_what_it_has_lent() {
     let flow = flow_hash("a");
     let mut fixture = with_calls(vec![call("any", "a"); 3]);

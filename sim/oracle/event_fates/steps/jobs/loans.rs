@@ -19,6 +19,8 @@ pub(super) struct Loans {
     dependent: SortedSet<u64>,
     /// True if that may hold for any flow.
     are_all_dependent: bool,
+    /// True once a round has set a flow's portion, even to the default.
+    has_had_round: bool,
     /// True after the partition has got another position, which no broker gives it.
     has_moved: bool,
     /// The `original_count` and the position under each limit of flows that the current entry has replaced.
@@ -49,7 +51,7 @@ impl Loans {
         if self.whole != (0, 0) {
             self.replaced.extend(self.original_count.map(|count| (count, self.position)));
         }
-        self.has_moved |= position != self.position && !self.moved.is_empty();
+        self.has_moved |= position != self.position && self.has_had_round;
         self.position = position;
         self.whole = (limits.flow_concurrency.unwrap_or(0), limits.flow_rate.map_or(0, Rate::units));
     }
@@ -65,6 +67,7 @@ impl Loans {
             Direction::Raise => (slots.max(amount.slots), units.max(amount.rate_units)),
         };
         self.dependent.insert(hash);
+        self.has_had_round = true;
         if portion == self.default_portion(hash) || self.whole == (0, 0) {
             self.moved.remove(&hash);
         } else {

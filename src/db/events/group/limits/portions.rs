@@ -39,6 +39,12 @@ impl Group {
         divides_own || self.lacks_homes() || !self.jobs.loans.is_empty()
     }
 
+    /// Returns true if events below `end` may wait for a portion, and the group has no member. Brokers then pass the turns
+    /// on only slowly, so a worker must join although it gets nothing yet.
+    pub(in crate::events) fn awaits_member(&self, end: u64) -> bool {
+        self.members.is_empty() && self.is_divided() && (self.buffered(end) > 0 || self.jobs.flows.len() > 0)
+    }
+
     /// `end` is the end of the events that may be granted, or `None` in a paused topic.
     pub(in crate::events) fn holdings(
         &self,
