@@ -65,6 +65,12 @@ fn a_payload_is_written_once_leaves_memory_and_is_read_alone() {
     let written = node.counter("io", "write_bytes:") - written_before;
     assert!(written < 2 * bytes, "{written} bytes were written for {bytes}");
 
+    // On a busy machine, the node may still be reading for its own work on the published events.
+    wait_until("the node stops reading", || {
+        let earlier = node.counter("io", "read_bytes:");
+        std::thread::sleep(Duration::from_millis(500));
+        node.counter("io", "read_bytes:") == earlier
+    });
     let read_before = node.counter("io", "read_bytes:");
     deliver_next(&node, "before", EVENTS / STRIDE);
     let read_each = (node.counter("io", "read_bytes:") - read_before) / (EVENTS / STRIDE);

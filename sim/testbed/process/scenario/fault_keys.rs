@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::file::name;
-use super::{Action, Aim, Fault, Moment, NODES_MAX, RESET_NEEDS_ORDER, RoleKind, SPAN_MAX_NS, Scenario};
+use super::{
+    Action, Aim, Fault, Moment, NODES_MAX, RESET_NEEDS_ORDER, RoleKind, SPAN_MAX_NS, Scenario, name,
+};
 use crate::dialect::{
     Form, Item, Kind, Table, flag, moment, number, repetitions, share, signed_span, span, word,
 };

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use super::{
     Fork, NODES_MAX, Profile, REQUEST_ID_MAX, Request, SPAN_MAX_NS, Scenario, fault_keys, former_dialect,
+    name,
 };
 use crate::checker::Value;
-use crate::dialect::{self, Form, Mistakes, Table, moment, number, seed, share, span, text, word};
+use crate::dialect::{self, Form, Mistakes, Table, moment, number, seed, share, span, text};
 use crate::env::net::NetModel;
 use crate::process::io::Call;
 use crate::process::settings::Links;
@@ -74,11 +75,6 @@ fn keys(table: &mut Table<'_>, scenario: &mut Scenario, profile: Option<&Profile
     fault_keys::keys(table, scenario, profile.map(|profile| &profile.settings));
     requests(table, scenario);
     forks(table, &mut scenario.forks);
-}
-
-/// Returns the form of one of the `known` names of a `noun`. Without those, it takes any.
-pub(super) fn name<'a>(noun: &'static str, known: Option<&Vec<&'static str>>) -> Form<'a, String> {
-    known.map_or_else(text, |known| word(noun, known.iter().map(|name| ((*name).to_owned(), *name))))
 }
 
 fn cluster(table: &mut Table<'_>, scenario: &mut Scenario, links: Option<Links>) {

@@ -18,6 +18,7 @@ use super::trace::line_of;
 use crate::checker::MODELS;
 use crate::checker::anomalies::Workload;
 use crate::commands::Size;
+use crate::dialect::{Form, text, word};
 use crate::env::net::NetModel;
 use crate::time::SECOND;
 pub(super) use aim::{Aim, Moment, RoleKind};
@@ -155,3 +156,8 @@ const NODES_MAX: u64 = 9;
 const SPAN_MAX_NS: u64 = 3600 * SECOND;
 /// The highest id of a planned request. The requests of the healing phase come after it.
 pub(super) const REQUEST_ID_MAX: u64 = 10_000;
+
+/// Returns the form of one of the `known` names of a `noun`. Without those, it takes any.
+fn name<'a>(noun: &'static str, known: Option<&Vec<&'static str>>) -> Form<'a, String> {
+    known.map_or_else(text, |known| word(noun, known.iter().map(|name| ((*name).to_owned(), *name))))
+}
