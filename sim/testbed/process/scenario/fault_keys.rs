@@ -193,8 +193,10 @@ impl Scope<'_> {
         if when.is_some() && mark.is_some() {
             return table.refuse("mark", "a fault has both `when` and `mark`; remove one");
         }
-        if let ([Target::Role(named)], None) = (&targets[..], role) {
-            role = Some(*named);
+        if role.is_none()
+            && let [Target::Role(target_role)] = targets[..]
+        {
+            role = Some(target_role);
             targets.clear();
         }
         let moment = when.or(mark.map(Moment::Mark));
