@@ -1,6 +1,6 @@
 //! Reads the fields of deliveries and posts that several users and oracles need.
 
-use chronon_broker::api::Delivered;
+use chronon_broker::api::{ClaimedRecords, Delivered, Refused, Request, Response, Settle};
 use chronon_broker::io::Post;
 use chronon_core::types::{GroupId, Op};
 use chronon_db::events::{Disposition, Settlement};
@@ -8,6 +8,24 @@ use chronon_db::events::{Disposition, Settlement};
 pub(super) fn settlement(delivered: &Delivered, disposition: Disposition) -> Settlement {
     let delivery = &delivered.delivery;
     Settlement { seq: delivery.grant.seq, attempt: delivery.attempt, granted: delivery.grant.op, disposition }
+}
+
+/// Returns the call that settles one delivery.
+pub(super) fn settle(delivered: &Delivered, disposition: Disposition) -> Request {
+    let settlements = vec![settlement(delivered, disposition)];
+    Settle { membership: (*delivered.membership).clone(), settlements, reports: Vec::new() }.into()
+}
+
+/// Returns the deliveries in the reply to a claim of any kind.
+pub(crate) fn claimed_by(result: &Result<Response, Refused>) -> &[Delivered] {
+    match result {
+        Ok(
+            Response::Claim(claimed)
+            | Response::ClaimTopics(claimed)
+            | Response::ClaimRecords(ClaimedRecords { claimed, .. }),
+        ) => &claimed.deliveries,
+        _ => &[],
+    }
 }
 
 pub(super) fn header<'a>(post: &'a Post, name: &str) -> Option<&'a str> {

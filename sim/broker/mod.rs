@@ -4,7 +4,7 @@
 //! ```text
 //! users --calls--> host (one Broker per node) --requests--> nodes
 //!   |                '--posts--> receiver
-//!   '---------> history <-----------'
+//!   '------> model, history <-------'
 //! ```
 //!
 //! | Module | Purpose |
@@ -12,10 +12,10 @@
 //! | `host`, `posting` | One broker process, and the checks on its memory, its calls and its posts |
 //! | `users` | Clients, operators and the scripted users, who call only [`chronon_broker::api`] |
 //! | `generator` | The user who draws every call at random |
-//! | `model` | The reference model of the API, which judges the generator's calls by the logs |
+//! | `model` | The reference model of the API, which judges their calls by the logs |
 //! | `calm` | The tenants and the oracles of isolation, rest and cost, after the faults |
 //! | `receiver` | The webhook receiver |
-//! | `history` | The oracles, which see only calls, replies, posts and the committed logs |
+//! | `history` | The oracles of Kafka's clients, of changes of nodes, and of rules that span calls |
 //! | `placement`, `silences` | The oracles for the founding, moving and retiring of groups, and for dead nodes |
 //! | `tuning`, `pages` | The limits, buffers, timeouts and page sizes of a run |
 //! | `names` | The topics, consumer groups and endpoints that users create |
@@ -26,8 +26,7 @@
 //! # Gaps
 //!
 //! * The generator only reads the logs of the Kafka users, never runs beside the previous build, and uses no ids of
-//!   `ChronosDB`. Only the scripted users check that an endpoint reaches its rate, and that a 410 stops its posts
-//!   at once.
+//!   `ChronosDB`. Only a scripted user keeps an endpoint at its rate.
 //! * Under faults, the model accepts any refusal that asks for a retry, and any refusal of a caller who has a
 //!   quota. Cost is measured for deliveries alone.
 //! * Under placement, a disk is lost only with its machine, and no snapshot or archive is corrupted. While brokers

@@ -14,17 +14,12 @@ pub(super) const MIRROR: &str = "mirror";
 pub(super) const TICKS: &str = "ticks";
 /// The ordering keys of its schedules and of its single events. With the first, a schedule's name is its key.
 pub(super) const TICK_KEYS: [&str; 5] = ["", "a", "b", "c", "cron-0"];
-/// The start of the ids of its single events.
-pub(super) const BY_HAND: &str = "by-hand-";
 /// The topic that is read, backed up and restored. Nobody finishes its events.
 pub(super) const VAULT: &str = "vault";
 /// The topic that the operator creates and deletes at random.
 pub(super) const SCRATCH: &str = "scratch";
 /// The topic without events whose endpoint the operator changes at random.
 pub(super) const QUIET: &str = "quiet";
-/// The consumer groups of the auditor's topics. The second has no consumer.
-pub(super) const AUDITED: &str = "audited";
-pub(super) const IDLE: &str = "idle";
 /// The topics and consumer groups on which tenants may have rights.
 pub(super) const TENANT_TOPICS: [&str; 2] = ["tenant-a", "tenant-b"];
 pub(super) const TENANT_GROUPS: [&str; 2] = ["first", "second"];
@@ -45,24 +40,25 @@ pub(super) const CAMPAIGN: &str = "campaign";
 pub(super) const CAMPAIGN_URL: &str = "http://campaign.invalid/";
 /// The forwarding endpoint.
 pub(super) const COPY: &str = "copy";
-/// The consumer groups of the two endpoints.
+/// The consumer group of the webhook endpoint.
 pub(super) const HOOK_GROUP: &str = "endpoint:hook";
-pub(super) const COPY_GROUP: &str = "endpoint:copy";
+/// The topics of the writers who saturate the cluster, and of the events at the limits.
+pub(super) const LOAD: &str = "load";
+pub(super) const EDGES: &str = "edges";
 
-/// The start of the customer's URLs, and its origins: one that answers, one that never does, and
-/// that of an ordinary endpoint.
-pub(super) const CUSTOMER_URLS: &str = "http://customer-";
+/// The customer's origins: one that answers, one that never does, and that of an ordinary endpoint.
 pub(super) const LIVE_ORIGIN: &str = "http://customer-live.invalid:8";
 pub(super) const DEAD_ORIGIN: &str = "http://customer-dead.invalid:8";
 pub(super) const FIXED_URL: &str = "http://customer-fixed.invalid:8/in";
-/// The topic of [`LIVE_ORIGIN`].
+/// The topics of the first two.
 pub(super) const LIVE_TOPIC: &str = "webhook.http.customer-live.invalid.8";
+const DEAD_TOPIC: &str = "webhook.http.customer-dead.invalid.8";
 /// The customer's topic with an ordinary endpoint, which its pattern does not match.
 pub(super) const FIXED_TOPIC: &str = "feeder";
-/// The start of the topics that its pattern matches.
-pub(super) const FEEDS: &str = "feed.";
-/// The start of the value of each of its headers.
-pub(super) const SECRET: &str = "secret-";
+/// The pattern, the topics that it matches, and the consumer group of its subscription.
+pub(super) const FEED_PATTERN: &str = "feed.*";
+pub(super) const FEEDS: [&str; 2] = ["feed.early", "feed.late"];
+pub(super) const FEED_GROUP: &str = "feeds";
 
 /// The logs that keep everything. Transformers and workers read the first and write the second.
 pub(super) const INPUT: &str = "kafka.input";
@@ -79,8 +75,7 @@ pub(super) const TRANSFORMERS: &str = "transformers";
 /// The start of the names of the generator's topics, identities and transactions.
 pub(super) const MIX_PREFIX: &str = "mix-";
 pub(super) const MIX_TOPICS: [&str; 3] = ["mix-a", "mix-b", "mix-c"];
-/// The start of the generator's URLs, the receiver of its endpoints, and the origin of its scheduled webhooks.
-pub(super) const MIX_URLS: &str = "http://mix-";
+/// The receiver of the generator's endpoints, and the origin of its scheduled webhooks.
 pub(super) const MIX_RECEIVER: &str = "http://mix-receiver.invalid:8";
 pub(super) const MIX_ORIGIN: &str = "http://mix-hooks.invalid:8";
 /// The topic of [`MIX_ORIGIN`].
@@ -91,7 +86,7 @@ pub(super) const MIX_TENANT_TOPIC: &str = "webhook.tenant.mix";
 pub(super) const MIX_TENANT_ORIGINS: [&str; 2] =
     ["http://mix-shop-a.invalid:8", "http://mix-shop-b.invalid:8"];
 pub(super) const MIX_HOOK_TOPICS: [&str; 2] = [MIX_HOOK_TOPIC, MIX_TENANT_TOPIC];
-/// The generator's custom header, and the keys of its meta.
+/// The users' custom header, and the keys of their meta.
 pub(super) const MIX_HEADER: &str = "X-Mix";
 pub(super) const MIX_META_KEYS: [&str; 2] = ["color", "content-type"];
 /// A page token and a setting of a log that a broker must refuse.
@@ -114,14 +109,14 @@ pub(crate) fn wall_ms(now: WorldTime) -> i64 {
     (SimClock::new(0, 0, 0).now(now).wall.as_nanos() / MILLISECOND) as i64
 }
 
-/// Returns the name of the auditor's topic with this number.
-pub(super) fn ledger(number: u64) -> String {
-    format!("ledger-{number}")
+/// Returns false for the topics whose users have oracles of their own. The model only reads those.
+pub(super) fn is_modelled(topic: &str) -> bool {
+    ![INPUT, OUTPUT, TABLE, WINDOW, LOAD, EDGES].contains(&topic)
 }
 
 /// Returns false for the topics that have a user of their own, which the operator leaves alone.
 pub(super) fn is_operated(topic: &str) -> bool {
-    topic != VAULT && !topic.starts_with("ledger-") && !is_generated(topic)
+    topic != VAULT && !is_generated(topic)
 }
 
 /// Returns true for the topics that the generator changes.
@@ -134,9 +129,14 @@ pub(super) fn tenant_origin(url: &str) -> Option<&'static str> {
     MIX_TENANT_ORIGINS.into_iter().find(|origin| url.starts_with(origin))
 }
 
-/// Returns the topic of a generated webhook.
+/// Returns the topic of a scheduled webhook.
 pub(super) fn hook_topic(url: &str) -> &'static str {
-    if tenant_origin(url).is_some() { MIX_TENANT_TOPIC } else { MIX_HOOK_TOPIC }
+    match url {
+        _ if url.starts_with(LIVE_ORIGIN) => LIVE_TOPIC,
+        _ if url.starts_with(DEAD_ORIGIN) => DEAD_TOPIC,
+        _ if tenant_origin(url).is_some() => MIX_TENANT_TOPIC,
+        _ => MIX_HOOK_TOPIC,
+    }
 }
 
 /// Returns the topic and name of each consumer group that has a working consumer.
@@ -193,6 +193,7 @@ pub(super) fn tenant_token(number: u64) -> Hash {
 pub(super) fn due_text(due_ms: i64) -> String {
     match due_ms {
         NEVER_MS.. => "due long after the run".to_owned(),
+        ..START_MS => "due at once".to_owned(),
         _ => format!("due at {:.3} s", (due_ms - START_MS) as f64 / 1000.0),
     }
 }

@@ -35,7 +35,7 @@ pub(crate) fn config(setup: &BrokerSetup, world: &Setup, node: NodeId) -> Config
         config.policy.numbers_from_zero &= config.groups_of("events").len() > 1;
     }
     if setup.generator.is_some() {
-        // The model knows only the partitions' own ids.
+        // It names partitions only by their own ids.
         config.policy.numbers_from_zero = false;
         // Its topics have up to 18 partitions, each with two endpoints and some consumers.
         config.limits.members += 100;

@@ -64,7 +64,6 @@ pub struct BrokerSetup {
     /// True to write, read and back up a further topic, and to restore it after the fault phase.
     pub restore: bool,
     /// True to cancel, reschedule, replace and describe events, and to pause and backfill schedules.
-    /// After the fault phase, an auditor also takes a topic through the remaining calls.
     pub edits: bool,
     /// The mean time between two graceful restarts of a broker. Zero disables them.
     pub drain_every_ns: u64,
@@ -183,8 +182,11 @@ impl BrokerSetup {
 
     /// Returns true if the generator has taken the place of the users of the main topics, and of those topics.
     pub(crate) fn is_left_to_generator(&self) -> bool {
-        self.generator.as_ref().is_some_and(|generator| generator.habits)
-            && *self == self.without_scripted_users()
+        self.generator.as_ref().is_some_and(|generator| generator.habits) && !self.has_scripted_users()
+    }
+
+    pub(crate) fn has_scripted_users(&self) -> bool {
+        *self != self.without_scripted_users()
     }
 
     pub(super) fn without_scripted_users(&self) -> Self {

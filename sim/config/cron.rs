@@ -86,8 +86,13 @@ impl Cron {
         self.zone
     }
 
-    /// Returns true if the rule fires at this second since the Unix epoch.
-    pub(crate) fn fires_at(&self, second: i64) -> bool {
+    /// Returns the rule's instants in a period. All are in milliseconds since the Unix epoch.
+    pub(crate) fn instants(&self, period_ms: std::ops::RangeInclusive<i64>) -> impl Iterator<Item = i64> {
+        let seconds = (period_ms.start() + 999) / 1000..=period_ms.end() / 1000;
+        seconds.filter(|second| self.fires_at(*second)).map(|second| second * 1000)
+    }
+
+    fn fires_at(&self, second: i64) -> bool {
         let (before, after) = self.zone.offsets();
         let shown = second + if second < CHANGE { before } else { after };
         let is_second_pass = second >= CHANGE && shown < CHANGE + before;

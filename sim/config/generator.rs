@@ -81,7 +81,7 @@ impl Setup {
     /// Leaves all features to the generator in most seeds.
     ///
     /// The scripted users stay in an upgrade, because the generator waits for the newest schema. They also stay in some
-    /// other seeds, for the rules that only their oracles check.
+    /// other seeds, because their long streams and backlogs reach states that random calls do not.
     pub(super) fn dismiss_scripted_users(&mut self) {
         let mut draw = Randomness::new(self.seed, 0).draw(Purpose::Config, 2, &[GENERATOR]);
         let Some(broker) = &mut self.broker else { return };

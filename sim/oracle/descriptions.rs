@@ -114,7 +114,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     (
         "ForwardedOnce",
         "in the log, a topic accepts each forwarded event exactly once, however long that takes, \
-         unless a user rewinds its source (ForwardArrivesOnce checks what users receive)",
+         unless a user rewinds its source (ForwardArrivesOnce checks a whole topic)",
     ),
     ("FullDiskPrefix", "a full disk neither halts the node nor changes durable data"),
     ("GrantedOnce", "a side-effect attempt is assigned to one worker, once per fencing token"),
@@ -349,7 +349,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "AckEndsDelivery",
-        "a consumer gets no further attempt of an event after its acknowledgement was confirmed",
+        "a consumer gets only the attempts that the log has granted, so none follows an acknowledgement",
     ),
     ("AttemptsTrue", "the attempts that a fate lists are those that the receiver saw, with their statuses"),
     ("BackupIsCut", "a backup equals the cluster at one instant, and tears no transaction or forward"),
@@ -357,7 +357,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("BuffersBounded", "a broker's responses, publishes and posts stay within their limits"),
     (
         "CompactionKeeps",
-        "an event keeps its payload, keys, meta and due time when archive compaction has moved it \
+        "an event keeps its payload, keys, meta and options when archive compaction has moved it \
          (CompactionEnds checks Kafka's key compaction)",
     ),
     ("ConsumersProgress", "a consumer group with a working consumer settles all events, however slow it is"),
@@ -368,26 +368,23 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("EndpointRate", "all nodes together keep to an endpoint's rate, and serve a backlog near that rate"),
     (
         "FateTrue",
-        "a broker knows every accepted event, and tells users a status that agrees with what they saw \
+        "a broker knows every accepted event, and tells users a status from the time of their call \
          (FateIsTrue checks the replicated state)",
     ),
     ("FilterExact", "a consumer group gets no event that its filter does not match"),
     (
         "ForwardArrivesOnce",
-        "users see a forwarded event at only one partition and offset of its target topic (ForwardedOnce \
-         checks the log)",
+        "a forwarded event arrives once in its target topic, across all partitions (ForwardedOnce checks one \
+         partition)",
     ),
     (
         "EffectCaused",
         "each change of a setting, an event or a delivery has a call or a controller's duty as its cause",
     ),
-    (
-        "PostTrue",
-        "a post has the URL, secrets, headers and timeout of its endpoint, and the content of its event",
-    ),
-    ("RefusalCaused", "a broker calls a request invalid, unknown or forbidden only for a cause"),
+    ("PostTrue", "an endpoint posts only the events that pass its filter"),
+    ("RefusalCaused", "a broker calls a request invalid or unknown only for a cause"),
     ("ReplyTrue", "a reply shows a state from the time of its call, and a confirmed change is in the logs"),
-    ("RightsHold", "a broker serves a call only if its credential has every right that the manual requires"),
+    ("RightsHold", "a call founds a consensus group only if its credential has the right to"),
     ("EventLimits", "an event beyond a documented limit is refused, and never stored"),
     ("GonePauses", "a 410 stops the posts of an endpoint until an operator resumes it"),
     (
@@ -400,7 +397,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     ("NodeLeaves", "a confirmed removal takes one node out of every group"),
     ("NodeRefusalTrue", "a broker refuses a change of nodes only for a cause, and then changes nothing"),
-    ("NotBeforeDue", "no user receives an event before the due time that its publisher gave"),
+    ("NotBeforeDue", "no consumer receives an event before its due time"),
     ("OneWebhookKey", "all posts of an event have one idempotency key, which no other event has"),
     (
         "PartitionsConverge",
@@ -411,36 +408,32 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "PayloadIntact",
         "every delivery and post has the payload, key and meta that were published under its id",
     ),
-    ("PublishOnce", "an event exists once, however often its publisher repeats the call"),
+    ("PublishOnce", "each accepted event has a call of its own, so no broker's retry stores it twice"),
     ("ReadsComplete", "a replay or a paged listing shows each event that was there throughout, once"),
-    ("RepliesFollow", "each reply to a user who makes one call at a time follows from the earlier ones"),
+    ("RepliesFollow", "a stream reports once and first that it is open"),
     ("RestoreContinues", "a restore keeps delivery keys, raises fencing tokens, and lets schedules catch up"),
     (
         "RestoreEqualsBackup",
         "a backup holds a topic's events and settings, and a restored topic equals its backup",
     ),
     ("RetryAfterRests", "a broker posts nothing to an endpoint for the time that `Retry-After` asks"),
-    ("RightsNeeded", "no call succeeds, stream goes on or topic is listed without the caller's right"),
+    ("RightsNeeded", "no call succeeds and no stream goes on without every right that the manual requires"),
     ("RightsSuffice", "no broker refuses a caller who has held the right since before the call"),
     ("ScheduleOptionsHold", "a schedule keeps to its start, end, count, jitter and catch-up policy"),
-    ("RouteStable", "a partition never changes its group, and each split takes effect once"),
+    ("RouteStable", "a partition never changes its group"),
     ("SecretsHidden", "no listing, delivery or fate shows the value of a custom header"),
     (
         "TopicPauseHolds",
-        "no user receives an event that was published to a paused topic until the topic is resumed \
-         (PauseHolds checks the log)",
+        "a confirmed pause of a topic is in force in every partition (PauseHolds checks its effect)",
     ),
     ("UsersServed", "the calls of publishers and operators succeed once the faults have ended"),
     ("ValidAccepted", "a broker never rejects a valid event or schedule as invalid"),
     (
         "WebhookAsAsked",
-        "a post has the URL and headers that its call or endpoint gave, whatever a publisher writes",
+        "a post has the URL, secrets, headers and timeout that its call or endpoint gave, whatever a publisher writes",
     ),
     ("WindowHolds", "a claim or a subscription gets no more deliveries than it asked for"),
-    (
-        "WithdrawnStays",
-        "a cancelled or refused event never arrives, nor does an instant of a paused schedule",
-    ),
+    ("WithdrawnStays", "no event stays scheduled after its cancel or replacement was confirmed"),
     (
         "DropOnlyWhenReplaced",
         "a voter deletes its replica only after a majority of its successors is in the next epoch",

@@ -18,7 +18,7 @@ pub(crate) struct Placement {
 }
 
 #[derive(Clone)]
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     groups: usize,
     /// The time without a transfer that shows the balancer to be at rest, if the run waits for it.
     rest_ns: Option<u64>,
@@ -58,7 +58,7 @@ impl Cluster {
         });
     }
 
-    pub(super) fn answered(&mut self, request: &Request, result: &Result<Response, Refused>) {
+    pub(crate) fn answered(&mut self, request: &Request, result: &Result<Response, Refused>) {
         // An earlier call may have removed the node although it failed.
         let is_done = matches!(result, Ok(_) | Err(Refused::NotFound(_)));
         self.is_removal_confirmed |= matches!(request, Request::ChangeNodes(_)) && is_done;

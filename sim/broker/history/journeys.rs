@@ -70,12 +70,7 @@ impl Journeys {
         journey.is_delivered = true;
     }
 
-    /// Notes a post from a topic that was never restored, whose fencing token is the op of the grant.
-    pub(super) fn posted(&mut self, at: WorldTime, label: &str, grant: (GroupId, Op), outcome: &PostOutcome) {
-        self.note_post(at, label, Some(grant), outcome);
-    }
-
-    pub(super) fn note_post(
+    pub(super) fn posted(
         &mut self,
         at: WorldTime,
         label: &str,

@@ -69,7 +69,7 @@ impl LogTimes {
         self.ends.get(&group).map_or(0, |(_, ms)| *ms)
     }
 
-    pub(super) fn latest_ms(&self) -> i64 {
+    fn latest_ms(&self) -> i64 {
         self.ends.values().map(|(_, ms)| *ms).max().unwrap_or_default()
     }
 
@@ -77,16 +77,6 @@ impl LogTimes {
     pub(super) fn latest_live_ms(&self) -> i64 {
         let live = self.ends.iter().filter(|(group, _)| !self.retired.contains(*group));
         live.map(|(_, (_, ms))| *ms).max().unwrap_or_default()
-    }
-
-    /// Returns the earliest time among the logs that have grown since they ended at these ops.
-    pub(super) fn earliest_ms_of_grown(&self, before: &SortedMap<GroupId, Op>) -> i64 {
-        let grown = self.ends.iter().filter(|(group, (op, _))| before.get(group) != Some(op));
-        grown.map(|(_, (_, ms))| *ms).min().unwrap_or_default()
-    }
-
-    pub(super) fn ops(&self) -> SortedMap<GroupId, Op> {
-        self.ends.iter().map(|(group, (op, _))| (*group, *op)).collect()
     }
 
     /// Checks that an event from the group `source`, or from any, has not arrived early.

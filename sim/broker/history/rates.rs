@@ -57,7 +57,7 @@ impl Rates {
         }
     }
 
-    pub(super) fn posted(&mut self, now: WorldTime, post: &Post, findings: &mut Findings) {
+    pub(crate) fn posted(&mut self, now: WorldTime, post: &Post, findings: &mut Findings) {
         let Some(Limited { rate, posted_at }) = self.endpoints.get_mut(post.target.as_str()) else { return };
         while posted_at.pop_front_if(|at| now.since(*at) >= WINDOW_SECONDS * SECOND).is_some() {}
         posted_at.push_back(now);

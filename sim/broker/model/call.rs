@@ -1,11 +1,11 @@
-//! A call of the generator, with all that the model needs to judge its end.
+//! A call, with all that the model needs to judge its end.
 
 use chronon_broker::api::{BackupRecord, CallId, Credential, Item, Request};
 use chronon_db::catalog::access::Action;
 
 use super::intents::restores;
 use super::rights::{Need, Scope, needs};
-use crate::time::WorldTime;
+use crate::time::{SECOND, WorldTime};
 
 #[derive(Clone)]
 pub(super) struct Call {
@@ -40,6 +40,15 @@ pub(super) struct Call {
 }
 
 impl Call {
+    /// Returns the time of the oldest state that a reply or an item may show.
+    pub(super) fn window_start(&self, now: WorldTime) -> WorldTime {
+        let began_at = self.listing.began_at;
+        if !matches!(self.request, Request::Subscribe(_) | Request::SubscribeTopics(_)) {
+            return began_at;
+        }
+        began_at.max(WorldTime::from_nanos(now.as_nanos().saturating_sub(STREAM_MEMORY_NS)))
+    }
+
     /// Returns the records that a backup has streamed.
     pub(super) fn backup_records(&self) -> impl Iterator<Item = &BackupRecord> + Clone {
         self.items
@@ -89,3 +98,6 @@ pub(super) fn stops(request: &Request, subscription: &Request) -> bool {
     };
     *group == stop.group && *id == stop.subscription_id
 }
+
+/// A subscription may last a whole run. The model keeps the states of this much of it, which outlasts every lease.
+const STREAM_MEMORY_NS: u64 = 120 * SECOND;

@@ -1,4 +1,4 @@
-//! The work that remains on the generator's topics after the faults: that of users, and that of brokers.
+//! The calls that the generator must make after the faults, so that the events of its topics can finish.
 
 use std::time::Duration;
 
@@ -7,15 +7,15 @@ use chronon_broker::api::{
     PauseGroup, PauseTopic, Request, SetEndpoint, SetGroupLimits, TransactionEnd,
 };
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::types::{Hash, Nanos};
+use chronon_core::types::Nanos;
 use chronon_db::catalog::{Endpoint, TopicEntry};
-use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, TransactionKey};
-use chronon_db::events::{DeliveryState, GroupOptions, GroupView, Notice, TopicConfig};
+use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery};
+use chronon_db::events::{DeliveryState, GroupView, Notice, TopicConfig};
 
 use super::super::history::Findings;
-use super::super::names::{MIX_PREFIX, is_generated};
+use super::super::names::{MIX_PREFIX, is_generated, is_modelled};
 use super::intents::Intents;
-use super::ledger::{Author, Ledger};
+use super::ledger::Ledger;
 use super::logs::{Catalog, Content, Logs, Place};
 use super::window::Window;
 
@@ -94,65 +94,6 @@ pub(crate) fn chores(logs: &Logs) -> Vec<Request> {
     requests
 }
 
-/// Checks that every change is complete, and that every consumer group has finished every event.
-pub(super) fn owed(logs: &Logs, ledger: &Ledger, findings: &mut Findings) {
-    let present = Window::present(logs);
-    for entry in topics(logs) {
-        let name = &entry.name;
-        let is_complete = !entry.topic.is_going && entry.layout.pending.is_empty();
-        findings.check("PartitionsConverge", is_complete, || {
-            format!("expected the deletion or split of topic {name} to finish, but it stays pending")
-        });
-        for place in logs.open_places(entry).iter().filter(|_| is_complete) {
-            let Some(partition) = present.partitions(place).remove(0) else { continue };
-            findings.check("PartitionsConverge", partition.config == entry.topic.config, || {
-                format!(
-                    "expected partition {} to get {:?}, but it keeps {:?}",
-                    place.id, entry.topic.config, partition.config
-                )
-            });
-            for group in &partition.groups {
-                let count = unfinished(present, place, group);
-                findings.check("ConsumersProgress", count == 0, || {
-                    format!("expected {group:?} to finish the events of partition {} of {name}, but {count} are left", place.id)
-                });
-            }
-            check_notices_leave(logs, place, findings);
-            for endpoint in &entry.topic.endpoints {
-                let group = partition.groups.iter().find(|group| group.name == endpoint.group());
-                let wanted = endpoint.group_options();
-                let options = group.map(|group| GroupOptions {
-                    start: wanted.start,
-                    filter: Vec::new(),
-                    ..group.options.clone()
-                });
-                findings.check("PartitionsConverge", options.as_ref() == Some(&wanted), || {
-                    format!(
-                        "expected partition {} to serve {endpoint:?}, but its group has {options:?}",
-                        place.id
-                    )
-                });
-            }
-        }
-    }
-    let decided = decided_transactions(logs).next();
-    findings.check("ConsumersProgress", decided.is_none(), || {
-        format!("expected a broker to complete each decided transaction, but {decided:?} still waits")
-    });
-    let is_in_use =
-        |group| topics(logs).any(|entry| logs.places(entry).iter().any(|place| place.group == group));
-    for (number, transaction) in &ledger.transactions {
-        let holder = transaction.undecided.iter().find(|group| is_in_use(**group));
-        let is_in_time = holder.is_none() || awaits_its_restore(present, *number, &transaction.author);
-        findings.check("ConsumersProgress", is_in_time, || {
-            format!(
-                "expected transaction {number} of {:?} to end, but group {holder:?} keeps it",
-                transaction.author
-            )
-        });
-    }
-}
-
 /// Returns the transactions that the coordinator has decided, and that a broker has yet to complete in some group.
 pub(super) fn decided_transactions(logs: &Logs) -> impl Iterator<Item = u64> {
     let decisions = match Window::present(logs).coordinator(&CoordinatorQuery::Decided).remove(0) {
@@ -166,16 +107,6 @@ pub(super) fn decided_transactions(logs: &Logs) -> impl Iterator<Item = u64> {
         .map(|(number, _)| number)
 }
 
-/// Returns true if an interrupted restore has left the transaction open, under the hash of its id. Its timeout may
-/// outlast the run, and the oracle of the coordinator checks that it comes.
-fn awaits_its_restore(present: Window<'_>, number: u64, author: &Author) -> bool {
-    let Author::Named(id) = author else { return false };
-    let hash = Hash::of(id.as_bytes());
-    let key = u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"));
-    let view = present.transactions(TransactionKey::Unnamed(key)).remove(0);
-    view.is_some_and(|view| view.number == number && view.phase == Phase::Open)
-}
-
 /// Checks that a split has given its children the limits of each consumer group, and every partition its new share.
 pub(super) fn check_split_limits(
     logs: &Logs,
@@ -184,7 +115,7 @@ pub(super) fn check_split_limits(
     findings: &mut Findings,
 ) {
     let present = Window::present(logs);
-    for entry in topics(logs) {
+    for entry in modelled_topics(logs) {
         let former = before.topic(&entry.name).filter(|former| former.topic.number == entry.topic.number);
         let Some(former) = former.filter(|former| former.topic.partitions < entry.topic.partitions) else {
             continue;
@@ -219,16 +150,6 @@ pub(super) fn check_split_limits(
     }
 }
 
-/// Checks that a partition keeps no notice that its failure topic would take.
-fn check_notices_leave(logs: &Logs, place: &Place, findings: &mut Findings) {
-    let takes_notices =
-        |config: &TopicConfig| config.dedup_ids_max.min(config.payload_bytes_max.into()) > 1000;
-    let left = waiting_notice(logs, place, takes_notices);
-    findings.check("NoticeOnce", left.is_none(), || {
-        format!("expected a broker to publish {left:?} of partition {}, but it still waits", place.id)
-    });
-}
-
 /// Returns a partition's first notice whose failure topic exists with such limits, and its number.
 pub(super) fn waiting_notice(
     logs: &Logs,
@@ -257,6 +178,11 @@ fn endless_forwards(present: Window<'_>, place: &Place, endpoint: &Endpoint) -> 
     requests
 }
 
+pub(super) fn modelled_topics(logs: &Logs) -> impl Iterator<Item = &TopicEntry> {
+    logs.catalog().topics.values().filter(|entry| is_modelled(&entry.name))
+}
+
+/// Returns the topics of the generator.
 pub(super) fn topics(logs: &Logs) -> impl Iterator<Item = &TopicEntry> {
     logs.catalog().topics.values().filter(|entry| is_generated(&entry.name))
 }
@@ -265,17 +191,16 @@ pub(super) fn endpoint_of<'a>(entry: &'a TopicEntry, group: &str) -> Option<&'a 
     entry.topic.endpoints.iter().find(|endpoint| endpoint.group() == group)
 }
 
-fn unfinished(present: Window<'_>, place: &Place, group: &GroupView) -> usize {
+pub(super) fn unfinished(present: Window<'_>, place: &Place, group: &GroupView) -> usize {
     let rows = present.kept(place, &group.name).remove(0).into_iter();
-    let is_unfinished = |state: &DeliveryState| {
-        matches!(
-            state,
-            DeliveryState::Buffered
-                | DeliveryState::Processing { .. }
-                | DeliveryState::FailedRetryable { .. }
-        )
-    };
     rows.filter_map(|(row, _)| row.delivery).filter(is_unfinished).count()
+}
+
+pub(super) fn is_unfinished(state: &DeliveryState) -> bool {
+    matches!(
+        state,
+        DeliveryState::Buffered | DeliveryState::Processing { .. } | DeliveryState::FailedRetryable { .. }
+    )
 }
 
 /// A forward retries until its target takes the event, or its attempts are used up.

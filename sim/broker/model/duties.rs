@@ -6,9 +6,7 @@
 
 use std::time::Duration;
 
-use chronon_broker::api::{
-    CallId, ClaimedRecords, Delivered, Item, Refused, Request, Response, ScheduleOptions,
-};
+use chronon_broker::api::{CallId, Delivered, Item, Refused, Request, Response, ScheduleOptions};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_db::catalog::TopicEntry;
 use chronon_db::catalog::access::Quota;
@@ -16,6 +14,7 @@ use chronon_db::events::{
     DeliveryState, Disposition, GrantId, GroupView, KeptView, MemberId, PartitionView, Settled, TopicConfig,
 };
 
+use super::super::fields::claimed_by;
 use super::super::history::Findings;
 use super::call::Call;
 use super::chores::{decided_transactions, endpoint_of, topics, waiting_notice};
@@ -123,17 +122,8 @@ impl Duties {
         findings: &mut Findings,
     ) {
         let was_open = self.streams.remove(&call.id).is_some();
+        self.note_received(claimed_by(result));
         match (&call.request, result) {
-            (
-                _,
-                Ok(
-                    Response::Claim(claimed)
-                    | Response::ClaimTopics(claimed)
-                    | Response::ClaimRecords(ClaimedRecords { claimed, .. }),
-                ),
-            ) => {
-                self.note_received(&claimed.deliveries);
-            }
             (Request::Settle(settle), Ok(Response::Settle(settled))) => {
                 let done = settle
                     .settlements

@@ -27,6 +27,10 @@ struct Intent {
 impl Intents {
     /// Adds a call. A restore also stands for the calls that its records describe.
     pub(super) fn add(&mut self, call: CallId, request: &Request) {
+        // Tenants probe every node at every tick, and the failures would pile up.
+        if matches!(request, Request::Authorize(_)) {
+            return;
+        }
         let mut requests = vec![request.clone()];
         requests.extend(plain_form(request));
         if let Request::Restore(restore) = request {

@@ -1,4 +1,4 @@
-//! The commands that partitions have executed on the generator's topics, in the forms that replies and
+//! The commands that partitions have executed on the modelled topics, in the forms that replies and
 //! posts are compared with.
 
 use chronon_broker::api::{BackupRecord, CallId, Restore, ScheduleOptions};
@@ -12,8 +12,11 @@ use chronon_db::model::PartitionName;
 
 use super::logs::{Catalog, Logs};
 use super::window::Window;
+use crate::config::Cron;
 use crate::time::WorldTime;
 
+/// The topic, message id and payload of an event.
+pub(super) type Identity = (String, String, Vec<u8>);
 type Filter = Vec<(String, String)>;
 
 #[derive(Clone, Default)]
@@ -38,14 +41,22 @@ pub(super) struct Ledger {
     pub grants: SortedMap<(i32, MemberId), Vec<Delivery>>,
     /// The settlements and staged acknowledgements that took effect, by partition and member.
     pub settlements: SortedMap<(i32, MemberId), Vec<Settlement>>,
-    /// The source's partition, consumer group and position of each event that a target has taken.
-    pub forwarded: SortedSet<(i32, String, u64)>,
+    /// The number of accepted events with each topic, id and payload, without those that a restore has copied.
+    pub originals: SortedMap<Identity, usize>,
+    /// The numbers of the topics that have taken each event, by the source's partition, consumer group and position.
+    pub forwarded: SortedMap<(i32, String, u64), Vec<u32>>,
+    /// The topic, message id, attempt number and status of each post that its receiver has answered.
+    pub answers: SortedSet<(String, String, u32, u16)>,
+    /// The time of each entry of each group, in milliseconds since the Unix epoch.
+    pub entry_times: SortedSet<(GroupId, i64)>,
+    /// The cron rules of the scripted users.
+    pub calendars: Vec<Cron>,
     /// The topic, endpoint and body of each post that its receiver has accepted.
     pub posted: SortedSet<(String, String, Vec<u8>)>,
     /// The topic and name of each endpoint whose receiver has answered 410.
     pub gone: SortedSet<(String, String)>,
     /// The topic, message id and body of the posts with each idempotency key.
-    pub keys: SortedMap<String, (String, String, Vec<u8>)>,
+    pub keys: SortedMap<String, Identity>,
     /// The filters that members have found in each consumer group, by topic and name.
     pub filters: SortedMap<(String, String), SortedSet<Filter>>,
     /// The versions of each schedule, by topic and name.
@@ -180,6 +191,31 @@ impl Ledger {
     pub(super) fn acts_since(&self, time: WorldTime, partition_id: i32) -> impl Iterator<Item = &Act> {
         let first = self.acts.partition_point(|act| act.at < time);
         self.acts[first..].iter().filter(move |act| act.partition_id == partition_id)
+    }
+
+    /// Returns true if a user may have made a consumer group begin again with an event that it had finished.
+    pub(super) fn is_rewound(&self, partition_id: i32, name: &str) -> bool {
+        use EventsCommand as C;
+        self.acts_since(WorldTime::ZERO, partition_id).any(|act| {
+            matches!(&act.command, C::Seek { group, .. } | C::Redrive { group, .. } | C::DeleteGroup { group, .. } if group == name)
+        })
+    }
+
+    /// Returns true if a topic has accepted such an event, or a Kafka record with its payload.
+    pub(super) fn has_accepted(
+        &self,
+        topic: &str,
+        payload: &[u8],
+        is_it: impl Fn(&NewEvent) -> bool,
+    ) -> bool {
+        let mut copies = self.events.get(payload).into_iter().flatten();
+        copies.any(|(holder, copy)| holder == topic && copy.as_ref().is_none_or(&is_it))
+    }
+
+    /// Returns the simulator's own evaluation of a scripted rule.
+    pub(super) fn calendar(&self, rule: &Rule) -> Option<&Cron> {
+        let Rule::Cron { expression, zone } = rule else { return None };
+        self.calendars.iter().find(|cron| cron.text() == expression && cron.zone().name() == zone)
     }
 
     pub(super) fn versions(&self, topic: &str, schedule: &str) -> &[Declared] {

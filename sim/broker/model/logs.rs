@@ -33,6 +33,8 @@ pub(crate) struct Logs {
     /// The last version of every topic that has existed, by its number.
     numbered: SortedMap<u32, TopicEntry>,
     pub(super) empty: EventsState,
+    /// True if replies name partitions by their positions, as `ChronosDB` does.
+    pub(super) numbers_from_zero: bool,
     /// The tokens that a call has asked to revoke. If one entry creates and revokes a token, no catalog shows it.
     pub(super) doomed_tokens: SortedSet<TokenId>,
 }
@@ -92,6 +94,7 @@ impl Logs {
             catalogs: Timeline::new(Arc::default()),
             numbered: SortedMap::new(),
             empty: EventsState::default(),
+            numbers_from_zero: false,
             doomed_tokens: SortedSet::new(),
         }
     }
@@ -188,6 +191,15 @@ impl Logs {
         let mut places = self.places(entry);
         places.truncate(entry.topic.partitions as usize);
         places
+    }
+
+    pub(super) fn default_partitions(&self) -> u32 {
+        if self.numbers_from_zero { self.formatted.len() as u32 } else { 1 }
+    }
+
+    /// Returns the id by which replies name a partition.
+    pub(super) fn shown_id(&self, id: i32) -> i32 {
+        if self.numbers_from_zero { id % PARTITIONS_MAX as i32 } else { id }
     }
 
     /// Returns a partition that exists or has existed.

@@ -1,4 +1,4 @@
-//! The reference model of the API. It judges every call of the generator by the committed logs.
+//! The reference model of the API. It judges the calls of the generator and of the scripted users by the committed logs.
 //!
 //! | Module | Rule |
 //! |---|---|
@@ -9,7 +9,8 @@
 //! | `jobs` | The ranges of the options of jobs, and the events that a filter admits |
 //! | `posts` | A post has the fields of its endpoint and its event. |
 //! | `duties` | Before the first fault, brokers do all work at once. |
-//! | `chores` | After the faults, every change completes and every event finishes. |
+//! | `continuity` | An event keeps its delivery key, and fencing tokens rise, also across a restore. |
+//! | `chores`, `owed` | After the faults, every change completes and every event finishes. |
 //!
 //! `Unavailable` and `Overloaded` need no cause under faults. The generator repeats such calls afterwards.
 //!
@@ -17,6 +18,7 @@
 
 mod call;
 mod chores;
+mod continuity;
 mod duties;
 mod effects;
 mod evenness;
@@ -25,6 +27,7 @@ mod intents;
 mod jobs;
 mod ledger;
 mod logs;
+mod owed;
 mod posts;
 mod refusals;
 mod replies;
@@ -36,24 +39,30 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use chronon_broker::api::{BackupRecord, CallId, Credential, Item, Refused, Request, Response, SendWebhook};
+use chronon_broker::config::Config;
 use chronon_broker::io::{Post, PostOutcome};
+use chronon_broker::report::{EndpointChange, Report};
 use chronon_core::collections::sorted::SortedMap;
 use chronon_core::types::{Entry, GroupInit};
 use chronon_db::catalog::Endpoint;
 use chronon_db::catalog::access::Quota;
 
+use super::fields::{claimed_by, header};
 use super::history::Findings;
 use super::names::{MIX_RECEIVER, START_MS};
 use super::tuning::ACCESS_AGE_MAX;
+use crate::config::BrokerSetup;
 use crate::time::{MILLISECOND, WorldTime};
 use call::{Call, Listing, manage_alike, stops};
 pub(super) use chores::chores;
+use continuity::Continuity;
 use duties::{Duties, Survey};
 use effects::Effects;
 use intents::{Intents, is_peer};
 use ledger::Ledger;
 use logs::Timeline;
 pub(super) use logs::{Logs, Place};
+use owed::Owed;
 use replies::Judge;
 pub(super) use rights::{Need, Scope, needs};
 use rights::{Verdict, Viewer};
@@ -68,31 +77,36 @@ pub(crate) struct Model {
     /// The listing that the next call with a page token continues.
     listing: Option<Listing>,
     webhooks: Vec<SendWebhook>,
-    /// The first part of a restore, which the next restore resumes.
-    unfinished_restore: Option<Call>,
+    /// The first parts of restores. The next restore of the same topic resumes each.
+    unfinished_restores: Vec<Call>,
+    continuity: Continuity,
+    owed: Owed,
     /// The lead of each machine's wall clock over the true time, in milliseconds.
     clock_leads: Vec<Timeline<i64>>,
     /// The last fixed URL that each machine's broker has confirmed since its start, by topic and endpoint.
     confirmed_urls: Vec<SortedMap<(String, String), String>>,
     is_steady: bool,
-    /// Only a single node has them, and only in the steady period. Among several, brokers poll for each other's changes.
+    /// Only the generator on a single node has them, in the steady period.
+    /// Among several, brokers poll for each other's changes.
     duties: Option<Duties>,
 }
 
 impl Model {
-    pub(crate) fn new(groups: &[GroupInit], machines: usize) -> Self {
+    pub(crate) fn new(setup: &BrokerSetup, groups: &[GroupInit], machines: usize) -> Self {
         Self {
             logs: Logs::new(groups),
-            ledger: Ledger::default(),
+            ledger: Ledger { calendars: setup.schedules.clone(), ..Ledger::default() },
             intents: Intents::default(),
             calls: SortedMap::new(),
             listing: None,
             webhooks: Vec::new(),
-            unfinished_restore: None,
+            unfinished_restores: Vec::new(),
+            continuity: Continuity::default(),
+            owed: Owed::new(setup),
             clock_leads: vec![Timeline::new(0); machines],
             confirmed_urls: vec![SortedMap::new(); machines],
             is_steady: true,
-            duties: (machines == 1).then(Duties::default),
+            duties: (machines == 1 && !setup.has_scripted_users()).then(Duties::default),
         }
     }
 
@@ -107,6 +121,15 @@ impl Model {
     pub(crate) fn end_steady_period(&mut self) {
         self.is_steady = false;
         self.duties = None;
+    }
+
+    pub(super) fn healed(&mut self, wall_ms: i64) {
+        self.owed.healed_ms = wall_ms;
+    }
+
+    /// Returns the number of planned occurrences whose instants precede the end of the faults.
+    pub(crate) fn occurred_before_healing(&self) -> usize {
+        self.owed.count_early_occurrences(&self.ledger)
     }
 
     /// Records that the node has refused a command for one of its limits, which may delay any open call.
@@ -129,7 +152,7 @@ impl Model {
         }
     }
 
-    /// Records that a user has cancelled a call, which need not be the generator's.
+    /// Records that a user has cancelled a call, which need not be among those of the model.
     pub(super) fn abandoned(&mut self, id: CallId) {
         if let Some(call) = self.calls.get_mut(&id) {
             call.is_abandoned = true;
@@ -149,13 +172,15 @@ impl Model {
         entry: &Entry,
         findings: &mut Findings,
     ) {
-        let oldest = self.calls.values().map(|call| call.listing.began_at).min();
+        let oldest = self.calls.values().map(|call| call.window_start(now)).min();
         self.logs.forget_before(oldest.unwrap_or(now));
         let before = Arc::clone(self.logs.catalog());
         let executed = self.logs.apply(now, init, entry);
         let after = self.logs.catalog();
         if !Arc::ptr_eq(&before, after) {
-            settings::Change { intents: &self.intents, findings, before: &before, after }.check();
+            let default_count = self.logs.default_partitions();
+            settings::Change { intents: &self.intents, findings, before: &before, after, default_count }
+                .check();
             settings::check_new_groups(
                 Window { logs: &self.logs, since: oldest.unwrap_or(now) },
                 &before,
@@ -165,9 +190,10 @@ impl Model {
             chores::check_split_limits(&self.logs, &before, (&self.ledger, &self.intents), findings);
         }
         if init.group != self.logs.catalog_group {
+            let entry_ms = (entry.header().timestamp().as_nanos() / MILLISECOND) as i64;
+            self.ledger.entry_times.insert((init.group, entry_ms));
             let clocks = (0..self.clock_leads.len())
                 .map(|machine| *self.wall_range(now, machine, WorldTime::ZERO).end());
-            let entry_ms = (entry.header().timestamp().as_nanos() / MILLISECOND) as i64;
             let mut effects = Effects {
                 now,
                 wall_ms_max: clocks.fold(entry_ms, i64::max),
@@ -183,7 +209,9 @@ impl Model {
         }
     }
 
-    pub(crate) fn restarted(&mut self, machine: usize) {
+    /// Records the start of a machine's broker.
+    pub(crate) fn started(&mut self, machine: usize, config: &Config) {
+        self.logs.numbers_from_zero = config.policy.numbers_from_zero;
         self.confirmed_urls[machine].clear();
     }
 
@@ -227,8 +255,9 @@ impl Model {
             open.has_other_manager |= manage_alike(&open.request, request);
             open.may_be_uneven |= evenness::may_unbalance(request, &open.request);
         }
-        let resumed = self.unfinished_restore.take_if(|_| matches!(request, Request::Restore(_)));
-        if let Some(unfinished) = &mut self.unfinished_restore {
+        let is_resumed = |first: &mut Call| refusals::restore_alike(request, &first.request);
+        let resumed = self.unfinished_restores.extract_if(.., is_resumed).last();
+        for unfinished in &mut self.unfinished_restores {
             unfinished.has_rival |= refusals::disturbs(request, &unfinished.request);
         }
         let call = Call {
@@ -271,6 +300,7 @@ impl Model {
         let viewers = self.viewers(now, &call, if is_endless { now } else { call.asked_at }, findings);
         self.judge(now, &call, viewers, findings).item(item);
         self.duties.iter_mut().for_each(|duties| duties.streamed(id, item));
+        self.continuity.streamed(now, &call, item, (&self.logs, &self.ledger), findings);
         match item {
             Item::Deliveries(deliveries) => call.delivery_count += deliveries.len() as u64,
             Item::Replayed(_)
@@ -301,6 +331,7 @@ impl Model {
         findings: &mut Findings,
     ) {
         let call = self.calls.remove(&id).expect("the call is open");
+        self.continuity.delivered(now, claimed_by(result), &self.ledger, findings);
         if let Some(duties) = &mut self.duties {
             duties.answered(&call, result, &self.logs, findings);
         }
@@ -333,7 +364,7 @@ impl Model {
                 .insert((change.topic.clone(), change.name.clone()), change.target.clone());
         }
         if matches!(&call.request, Request::Restore(restore) if !restore.is_last) {
-            self.unfinished_restore = Some(call);
+            self.unfinished_restores.push(call);
         }
     }
 
@@ -349,6 +380,7 @@ impl Model {
         if let Some(url) = self.confirmed_urls[machine].get(&(topic.clone(), endpoint.clone())) {
             posts::check_not_before(post, url, &self.logs.all_versions(&topic), findings);
         }
+        posts::note_attempt(post, outcome, &mut self.ledger);
         match outcome {
             PostOutcome::Accepted { .. } => {
                 _ = self.ledger.posted.insert((topic, endpoint, post.body.to_vec()))
@@ -358,12 +390,24 @@ impl Model {
         }
     }
 
+    pub(super) fn reported(&self, report: &Report, findings: &mut Findings) {
+        if let Report::Endpoint { topic, endpoint, change: EndpointChange::Paused { .. } } = report {
+            posts::check_paused(topic, endpoint, (&self.logs, &self.ledger), findings);
+        }
+    }
+
+    pub(super) fn is_from_restored_topic(&self, post: &Post) -> bool {
+        let topic = header(post, "Chronon-Topic").unwrap_or_default();
+        self.logs.catalog().topic(topic).is_none_or(|entry| entry.token_base > 0)
+    }
+
     pub(super) fn unchanged_endpoint(&self, post: &Post) -> Option<&Endpoint> {
         posts::unchanged_endpoint(post, &self.logs)
     }
 
-    pub(crate) fn owed(&self, findings: &mut Findings) {
-        chores::owed(&self.logs, &self.ledger, findings);
+    /// Checks that all work is done, except for the events that are due after `due_ms_max`.
+    pub(super) fn owed(&self, due_ms_max: i64, findings: &mut Findings) {
+        self.owed.check(&self.logs, &self.ledger, due_ms_max, findings);
         let chores = chores(&self.logs);
         findings.check("UsersServed", chores.is_empty(), || {
             format!("expected the brokers to serve {:?}, but the call keeps failing", chores[0])
@@ -379,7 +423,7 @@ impl Model {
     ) -> Judge<'a> {
         Judge {
             call,
-            window: Window { logs: &self.logs, since: call.listing.began_at },
+            window: Window { logs: &self.logs, since: call.window_start(now) },
             ledger: &self.ledger,
             intents: &self.intents,
             wall_ms: self.wall_range(now, call.machine, call.asked_at),
@@ -402,7 +446,7 @@ impl Model {
             if let Verdict::Admitted(viewer) = verdict { Some(viewer.clone()) } else { None }
         };
         let viewers: Vec<Viewer> = verdicts.iter().filter_map(admitted).collect();
-        findings.check("RightsHold", !viewers.is_empty(), || {
+        findings.check("RightsNeeded", !viewers.is_empty(), || {
             format!(
                 "expected {verdicts:?} for {:?} with {:?}, but a broker served it",
                 call.request, call.credential
@@ -501,7 +545,9 @@ impl Model {
                 _ => false,
             },
         };
-        findings.check("RefusalCaused", is_caused, || {
+        let is_about_rights = matches!(refusal, Refused::Unauthenticated(_) | Refused::Denied(_));
+        let invariant = if is_about_rights { "RightsSuffice" } else { "RefusalCaused" };
+        findings.check(invariant, is_caused, || {
             format!("expected a cause for {refusal:?}, but {request:?} with {:?} had none", call.credential)
         });
     }

@@ -1,15 +1,16 @@
 //! Compares every field of a post with its endpoint, its event, and the call that scheduled it.
 
 use chronon_broker::api::SendWebhook;
-use chronon_broker::io::Post;
+use chronon_broker::io::{Post, PostOutcome};
 use chronon_db::catalog::{ENDPOINT_GROUP_PREFIX, Endpoint, TopicEntry};
-use chronon_db::events::NewEvent;
+use chronon_db::events::{EventsCommand, NewEvent};
 
 use super::super::fields::header;
 use super::super::history::Findings;
 use super::super::names::{MIX_HEADER, is_generated};
 use super::ledger::Ledger;
 use super::logs::Logs;
+use crate::time::WorldTime;
 
 /// Checks a post. Returns its topic and the name of its endpoint.
 ///
@@ -34,14 +35,12 @@ pub(super) fn check(
     let is_endpoints = endpoints.any(|endpoint| {
         endpoint.name == name && has_timeout(endpoint) && is_sent_by(post, endpoint, webhook)
     });
-    findings.check("PostTrue", is_endpoints, || {
+    findings.check("WebhookAsAsked", is_endpoints, || {
         format!("expected the settings of a version of its endpoint, but a broker sent {post:?}")
     });
 
-    let mut copies = ledger.events.get(&post.body[..]).into_iter().flatten();
-    let is_events = copies
-        .any(|(holder, event)| holder == topic && event.as_ref().is_none_or(|event| describes(post, event)));
-    findings.check("PostTrue", is_events, || {
+    let is_events = ledger.has_accepted(topic, &post.body, |event| describes(post, event));
+    findings.check("PayloadIntact", is_events, || {
         format!("expected the content of an event of its topic, but a broker sent {post:?}")
     });
 
@@ -88,6 +87,41 @@ pub(super) fn check_not_before(post: &Post, url: &str, versions: &[&TopicEntry],
             "expected a broker that has confirmed the URL {url} to use no earlier one, but it sent {post:?}"
         )
     });
+}
+
+/// Records the receiver's answer, which the event's history must show.
+pub(super) fn note_attempt(post: &Post, outcome: &PostOutcome, ledger: &mut Ledger) {
+    let Some(status) = outcome.status() else { return };
+    let field = |name| header(post, name).unwrap_or_default().to_owned();
+    let attempt = field("Chronon-Attempt").parse().expect("a post has its attempt");
+    ledger.answers.insert((field("Chronon-Topic"), field("Chronon-Message-Id"), attempt, status));
+}
+
+/// Checks that a broker which reports a pause after a 410 has paused the endpoint in all partitions.
+pub(super) fn check_paused(
+    topic: &str,
+    endpoint: &str,
+    (logs, ledger): (&Logs, &Ledger),
+    findings: &mut Findings,
+) {
+    let versions = logs.all_versions(topic);
+    let first = versions.first().expect("the topic of an endpoint has existed");
+    // The report does not tell which topic of this name it means.
+    if versions.iter().any(|entry| entry.topic.number != first.topic.number || entry.topic.is_going) {
+        return;
+    }
+    let name = format!("{ENDPOINT_GROUP_PREFIX}{endpoint}");
+    for place in logs.open_places(first) {
+        let is_paused = ledger.acts_since(WorldTime::ZERO, place.id).any(|act| {
+            matches!(&act.command, EventsCommand::PauseGroup { group, pauses: true, .. } if *group == name)
+        });
+        findings.check("GonePauses", is_paused, || {
+            format!(
+                "expected a 410 to pause {name} of {topic} everywhere, but partition {} goes on",
+                place.id
+            )
+        });
+    }
 }
 
 /// Returns the endpoint whose fixed URL a post has, unless that URL has had other settings, a gap or a restored topic.

@@ -12,7 +12,7 @@ use chronon_db::events::{
     GroupOptions, Mode, ScheduleOptions, Start,
 };
 
-use super::super::names::{BAD_PAGE, BAD_RULES, MIX_HOOK_TOPICS, MIX_TOPICS, hook_topic};
+use super::super::names::{BAD_PAGE, BAD_RULES, LIVE_TOPIC, MIX_HOOK_TOPICS, hook_topic};
 use super::intents::{plain_form, restores};
 use super::jobs::has_bad_option;
 use super::ledger::Ledger;
@@ -52,7 +52,9 @@ pub(super) fn is_malformed(request: &Request) -> bool {
         }
         R::Backfill(call) => call.to_ms < call.from_ms,
         R::SetEndpoint(call) => {
-            call.concurrency == Some(0) || call.secrets.iter().any(|secret| secret.len() < 32)
+            // The webhooks of an origin keep their own URLs.
+            let redirects = call.topic == LIVE_TOPIC && !call.target.is_empty();
+            redirects || call.concurrency == Some(0) || call.secrets.iter().any(|secret| secret.len() < 32)
         }
         R::ScheduleWebhook(call) => !call.is_allowed,
         R::AdvanceClock(_) => true,
@@ -394,14 +396,23 @@ fn is_being_restored(window: Window<'_>, topic: &str) -> bool {
 
 /// Returns true if `restore` is a restore, and `request` may change or fill its topic.
 pub(super) fn disturbs(request: &Request, restore: &Request) -> bool {
+    let is_same_topic = restore_alike(request, restore);
     let Request::Restore(restore) = restore else { return false };
     let changes = |need: &Need<'_>| match need {
         Need::Right(Action::Read, ..) => false,
         Need::Right(_, Scope::Topic(name), _) => name.ends_with('*') || restores(restore, name),
         _ => false,
     };
-    let is_same_topic = matches!(request, Request::Restore(other) if MIX_TOPICS.iter().any(|name| restores(other, name) && restores(restore, name)));
     is_same_topic || needs(request).iter().any(changes)
+}
+
+/// Returns true if two calls restore the same topic.
+pub(super) fn restore_alike(request: &Request, other: &Request) -> bool {
+    let Request::Restore(call) = request else { return false };
+    let Request::Restore(other) = other else { return false };
+    call.records
+        .iter()
+        .any(|record| matches!(record, BackupRecord::Topic { topic, .. } if restores(other, topic)))
 }
 
 /// Returns true if a consumer was outside its group at some time.

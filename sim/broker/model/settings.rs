@@ -10,8 +10,8 @@ use chronon_db::events::{Mode, TopicConfig};
 use chronon_db::model::Retention;
 
 use super::super::history::Findings;
-use super::super::names::{MIX_PREFIX, hook_topic, is_generated};
-use super::chores::topics;
+use super::super::names::{MIX_PREFIX, hook_topic, is_modelled};
+use super::chores::modelled_topics;
 use super::intents::{Intents, restores};
 use super::logs::Catalog;
 use super::window::Window;
@@ -23,6 +23,8 @@ pub(super) struct Change<'a> {
     pub findings: &'a mut Findings,
     pub before: &'a Catalog,
     pub after: &'a Catalog,
+    /// The partitions of a topic whose call names no number.
+    pub default_count: u32,
 }
 
 /// A field of a topic's configuration: its name, its value, and the value that a call gives it.
@@ -32,14 +34,14 @@ type Setting = (u64, fn(&Endpoint) -> u64, fn(&SetEndpoint) -> Option<u64>);
 
 impl Change<'_> {
     pub(super) fn check(&mut self) {
-        for (name, after) in self.after.topics.iter().filter(|(name, _)| is_generated(name)) {
+        for (name, after) in self.after.topics.iter().filter(|(name, _)| is_modelled(name)) {
             match self.before.topics.get(name).filter(|before| before.topic.number == after.topic.number) {
                 Some(before) if before == after => {}
                 Some(before) => self.check_topic(before, after),
                 None => self.check_creation(after),
             }
         }
-        for (name, before) in self.before.topics.iter().filter(|(name, _)| is_generated(name)) {
+        for (name, before) in self.before.topics.iter().filter(|(name, _)| is_modelled(name)) {
             if !self.after.topics.contains_key(name) {
                 self.require(before.topic.is_going, || format!("topic {name} has vanished"));
             }
@@ -53,7 +55,9 @@ impl Change<'_> {
         let config = TopicConfig { revision: 0, ..entry.topic.config.clone() };
         // A later command of the same entry may have changed the new topic.
         let is_batch = self.after.is_batch;
-        let has_count = |count: u32| count.max(1) == entry.topic.partitions || is_batch;
+        let has_count = |count: u32| {
+            entry.topic.partitions == if count == 0 { self.default_count } else { count } || is_batch
+        };
         let is_caused = self.intents.any(|request| match request {
             Request::CreateTopic(call) if call.topic == entry.name => {
                 has_count(call.partitions)
@@ -77,6 +81,13 @@ impl Change<'_> {
             _ => false,
         });
         self.require(is_caused, || format!("the catalog has created {entry:?}"));
+        if entry.restore.is_some() {
+            self.findings.check("RestoreContinues", entry.token_base > OPS_MAX, || {
+                format!(
+                    "expected the fencing tokens of a restored topic to exceed every op, but it is {entry:?}"
+                )
+            });
+        }
     }
 
     fn check_topic(&mut self, before: &TopicEntry, after: &TopicEntry) {
@@ -200,7 +211,7 @@ impl Change<'_> {
 
     fn check_access(&mut self, before: &AccessState, after: &AccessState) {
         // Anyone could have made the administrators that exist when access control is turned on.
-        // The officer may turn it on, whose calls are no intents. One entry may also turn it off and on.
+        // One entry may also turn it off and on.
         let is_batch = self.after.is_batch;
         let is_turned_on = (!before.is_enabled() && after.is_enabled())
             || (is_batch && self.intents.any(|request| matches!(request, Request::EnableAccess(_))));
@@ -275,7 +286,7 @@ impl Change<'_> {
 
 /// Checks that a new endpoint already has a consumer group of its mode, so that no crash can leave it another.
 pub(super) fn check_new_groups(window: Window<'_>, before: &Catalog, findings: &mut Findings) {
-    for entry in topics(window.logs).filter(|entry| !entry.topic.is_going) {
+    for entry in modelled_topics(window.logs).filter(|entry| !entry.topic.is_going) {
         let former = before.topic(&entry.name).map_or(&[][..], |former| &former.topic.endpoints);
         let is_new = |endpoint: &&Endpoint| former.iter().all(|known| known.name != endpoint.name);
         for endpoint in entry.topic.endpoints.iter().filter(is_new) {
@@ -383,6 +394,8 @@ const LIMITS: [Limit; 10] = [
     ),
 ];
 const ADMISSION_FIELDS: [&str; 3] = ["payload_bytes_max", "pending_max", "dedup_ids_max"];
+/// More entries than any log of a run has.
+const OPS_MAX: u64 = 1 << 32;
 /// The default of `retention.ms` for a log.
 const LOG_AGE: Nanos = Nanos::from_secs(7 * 24 * 3600);
 

@@ -78,6 +78,11 @@ impl<'a> Window<'a> {
         self.states(place).map(|state| state.view(query)).collect()
     }
 
+    /// Like [`Self::views`], newest first and on demand.
+    pub(super) fn newest_views(self, place: &Place, query: &EventsQuery) -> impl Iterator<Item = EventsView> {
+        self.states(place).rev().map(|state| state.view(query))
+    }
+
     pub(crate) fn partitions(self, place: &Place) -> Vec<Option<PartitionView>> {
         let views = self.views(place, &EventsQuery::Partition { topic: place.name.clone() });
         let partition =
@@ -287,7 +292,7 @@ impl<'a> Window<'a> {
     }
 
     /// A group that has no entry yet is empty.
-    fn states(self, place: &Place) -> impl Iterator<Item = &'a EventsState> + use<'a> {
+    fn states(self, place: &Place) -> impl DoubleEndedIterator<Item = &'a EventsState> + use<'a> {
         let mut states: Vec<&EventsState> = Vec::new();
         for state in self.logs.states(place.group, self.since) {
             let BuiltinState::Events(state) = state else {

@@ -1,11 +1,12 @@
 //! The connections between users and brokers: it numbers calls, picks their nodes, and shows them to
-//! the history.
+//! the oracles.
 
 use chronon_broker::api::{CallId, Credential, Item, Request};
 use chronon_broker::io::Input;
 use chronon_core::collections::sorted::SortedMap;
 
 use super::super::history::History;
+use super::super::model::Model;
 use super::super::names;
 use crate::random::Draw;
 use crate::time::{SECOND, WorldTime};
@@ -27,7 +28,8 @@ pub(super) enum Caller {
     VaultWriter,
     VaultReader,
     BackupUser,
-    Auditor,
+    /// The reader of the later pages of a listing.
+    Pager,
     Consumer(usize),
     Officer,
     Tenant,
@@ -49,7 +51,7 @@ pub(super) struct OpenCall {
     /// The bytes that the user has been sent and has not read.
     pub unread: usize,
     pub has_items: bool,
-    /// The items of a backup, a replay or a redrive.
+    /// The records of a backup.
     pub items: Vec<Item>,
 }
 
@@ -76,12 +78,24 @@ pub(super) struct Turn<'a> {
     pub draw: &'a mut Draw,
     pub calls: &'a mut Calls,
     pub history: &'a mut History,
+    pub model: &'a mut Model,
+}
+
+impl Caller {
+    /// Returns false for the users who have oracles of their own.
+    pub(super) fn is_modelled(self) -> bool {
+        !matches!(self, Self::Kafka | Self::Load | Self::EdgePublisher | Self::Placer | Self::NodeOperator)
+    }
 }
 
 impl Calls {
     /// Returns the id of the newest call.
     pub(super) fn last(&self) -> CallId {
         CallId(self.count)
+    }
+
+    pub(super) fn select(&self, matches: impl Fn(&OpenCall) -> bool) -> Vec<CallId> {
+        self.open.iter().filter(|(_, open)| matches(open)).map(|(call, _)| *call).collect()
     }
 }
 
@@ -127,21 +141,13 @@ impl Turn<'_> {
         self.history.cuts.asked(call, &request);
         self.history.anyone_asked(&request);
         match caller {
-            Caller::Officer | Caller::Tenant => {
-                self.history.access.asked(self.wall_ms, call, &credential, &request)
-            }
             Caller::Placer | Caller::NodeOperator => self.history.nodes.asked(&request),
-            Caller::Auditor
-            | Caller::BackupUser
-            | Caller::Campaign
-            | Caller::Load
-            | Caller::Dedicated
-            | Caller::EdgePublisher => {}
-            // The model, which `Users` holds, sees these.
-            Caller::Generator => {}
-            Caller::Kafka => self.history.kafka_asked(call, &request),
-            Caller::Customer => self.history.customer.asked(&request),
-            _ => self.history.asked(self.now, call, &request),
+            Caller::Kafka => self.history.kafka.asked(call, &request),
+            _ => {}
+        }
+        if caller.is_modelled() {
+            self.model.asked(self.now, call, machine, &credential, &request);
+            self.history.trails.asked(self.now, &request);
         }
         self.calls.outbox.push((machine, Input::Call { call, credential, request: request.clone() }));
         let until = self.now.after(patience_ns);

@@ -53,7 +53,7 @@ impl Campaign {
         let key = if turn.is_healed { 0 } else { turn.draw.below(6) };
         let keyed = |number| EventData {
             ordering_key: format!("list-{key}"),
-            ..event(format!("{}-{number}", self.batches), 1, "offer")
+            ..event(&format!("offer-{}-{number}", self.batches), 1)
         };
         let events = (0..count).map(|number| (CAMPAIGN.to_owned(), keyed(number))).collect();
         turn.call(Caller::Campaign, PublishBatch { events });

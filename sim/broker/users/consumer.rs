@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronon_broker::api::{
-    Claim, Claimed, Delivered, GroupRequest, Refused, Response, Settle, Subscribe, WatchEvent,
+    Claim, Claimed, Delivered, GroupRequest, Refused, Response, Subscribe, WatchEvent,
 };
-use chronon_db::events::{Disposition, Settlement};
+use chronon_db::events::Disposition;
 
+use super::super::fields::settle;
 use super::super::names::{self, FILTERED, ORDERS, SHARED, SLOW, WORKERS};
 use super::calls::{Caller, TIMEOUT_NS, Turn};
 use crate::config::BrokerSetup;
@@ -22,9 +23,6 @@ pub(super) struct Consumer {
     calls_at: Option<WorldTime>,
     inbox: VecDeque<Delivered>,
     busy_until: WorldTime,
-    /// The most deliveries that its stream may get at once, and in all.
-    credits: u32,
-    remaining: u64,
     /// The machine that it settles at, unless it uses a load balancer. It need not be that of its stream.
     settles_at: Option<usize>,
 }
@@ -58,20 +56,7 @@ impl Consumer {
             let calls_at = Some(WorldTime::ZERO);
             let busy_until = WorldTime::ZERO;
             let inbox = VecDeque::new();
-            vec![
-                Self {
-                    topic,
-                    group,
-                    habit,
-                    calls_at,
-                    inbox,
-                    busy_until,
-                    credits: 0,
-                    remaining: 0,
-                    settles_at: None
-                };
-                count as usize
-            ]
+            vec![Self { topic, group, habit, calls_at, inbox, busy_until, settles_at: None }; count as usize]
         };
         served.chain(broken).flat_map(of_kind).collect()
     }
@@ -94,21 +79,8 @@ impl Consumer {
         }
     }
 
-    /// Takes an item of its stream.
-    pub(super) fn receive(&mut self, deliveries: Vec<Delivered>, turn: &mut Turn<'_>) {
-        let count = deliveries.len() as u64;
-        let most = self.remaining.min(self.credits.into());
-        turn.history.findings.check("WindowHolds", count <= most, || {
-            format!("expected at most {most} further deliveries for a subscription, but got {count}")
-        });
-        self.remaining = self.remaining.saturating_sub(count);
-        self.take(deliveries, turn);
-    }
-
-    fn take(&mut self, deliveries: Vec<Delivered>, turn: &mut Turn<'_>) {
-        let works = !matches!(self.habit, Habit::Stuck | Habit::Vanishing);
-        deliveries.iter().for_each(|delivered| turn.history.delivered(turn.now, delivered, works));
-        if works {
+    pub(super) fn receive(&mut self, deliveries: Vec<Delivered>) {
+        if !matches!(self.habit, Habit::Stuck | Habit::Vanishing) {
             self.inbox.extend(deliveries);
         }
     }
@@ -121,7 +93,7 @@ impl Consumer {
         };
         self.calls_at = Some(turn.in_about(pause_ns));
         if let Ok(Response::Claim(Claimed { deliveries, .. })) = result {
-            self.take(deliveries, turn);
+            self.receive(deliveries);
         }
     }
 
@@ -143,16 +115,16 @@ impl Consumer {
         // Each new stream brings a whole window, which would pile up beyond the length of a run.
         self.inbox.truncate(LEFT_OVER_MAX);
         let is_brief = matches!(self.habit, Habit::Vanishing | Habit::Mixed);
-        self.credits = *turn.draw.pick(&[1, 4, 16, 100, 100]);
-        self.remaining = if is_brief { *turn.draw.pick(&[2, u64::MAX]) } else { u64::MAX };
+        let credits = *turn.draw.pick(&[1, 4, 16, 100, 100]);
+        let deliveries_max = if is_brief { *turn.draw.pick(&[2, u64::MAX]) } else { u64::MAX };
         let subscribe = Subscribe {
             topic,
             group,
             partition_id: -1,
             options,
             subscription_id: if turn.draw.coin() { name } else { String::new() },
-            credits: self.credits,
-            deliveries_max: self.remaining,
+            credits,
+            deliveries_max,
             worker: String::new(),
         };
         let patience_ns = if is_brief { turn.draw.below(3 * SECOND) } else { u64::MAX };
@@ -163,7 +135,6 @@ impl Consumer {
     }
 
     fn settle(&mut self, delivered: &Delivered, turn: &mut Turn<'_>) {
-        let Delivered { membership, delivery, .. } = delivered;
         let why = "simulated failure".to_owned();
         let disposition = match turn.draw.below(20) {
             _ if turn.is_healed || self.topic != ORDERS => Disposition::Ack,
@@ -179,16 +150,8 @@ impl Consumer {
         if disposition == Disposition::InProgress {
             self.inbox.push_back(delivered.clone());
         }
-        let settlement = Settlement {
-            seq: delivery.grant.seq,
-            attempt: delivery.attempt,
-            granted: delivery.grant.op,
-            disposition,
-        };
-        let settle =
-            Settle { membership: (**membership).clone(), settlements: vec![settlement], reports: Vec::new() };
         let machine = self.settles_at.unwrap_or_else(|| turn.some_machine());
-        turn.call_at(machine, Caller::Nobody, settle.into(), TIMEOUT_NS);
+        turn.call_at(machine, Caller::Nobody, settle(delivered, disposition), TIMEOUT_NS);
         // A broker may combine this settlement with those of the events that the filter drops.
         if self.group == FILTERED && turn.draw.coin() {
             turn.call(

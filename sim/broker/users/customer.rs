@@ -4,15 +4,16 @@
 use std::time::Duration;
 
 use chronon_broker::api::{
-    AdvanceClock, CatchUp, Delivered, DescribeEvents, GroupRequest, Header, LetterOrder, ListDead,
-    ListScheduled, Publish, Refused, Request, Response, ScheduleOptions, ScheduleWebhook, SetEndpoint,
-    SetSchedule, Settle, SubscribeTopics, WEBHOOK_ENDPOINT, WEBHOOK_URL_KEY, WebhookTiming, WhenFull,
+    AdvanceClock, CatchUp, DescribeEvents, GroupRequest, Header, LetterOrder, ListDead, ListScheduled,
+    Publish, Refused, Request, Response, ScheduleOptions, ScheduleWebhook, SetEndpoint, SetSchedule,
+    SubscribeTopics, WEBHOOK_ENDPOINT, WEBHOOK_URL_KEY, WebhookTiming, WhenFull,
 };
 use chronon_core::types::Nanos;
-use chronon_db::events::{Disposition, Due, EventData, EventName, Settlement};
+use chronon_db::events::{Due, EventData, EventName};
 
 use super::super::names::{
-    DEAD_ORIGIN, FEEDS, FIXED_TOPIC, FIXED_URL, LIVE_ORIGIN, LIVE_TOPIC, SECRET, START_MS,
+    DEAD_ORIGIN, FEED_GROUP, FEED_PATTERN, FEEDS, FIXED_TOPIC, FIXED_URL, LIVE_ORIGIN, LIVE_TOPIC,
+    MIX_HEADER, START_MS,
 };
 use super::calls::{Caller, Turn};
 use super::setup::{create, event};
@@ -32,8 +33,8 @@ pub(super) struct Customer {
 impl Customer {
     pub(super) fn new(setup: &BrokerSetup) -> Self {
         let subscribe = SubscribeTopics {
-            topics: vec![format!("{FEEDS}*")],
-            group: "feeds".to_owned(),
+            topics: vec![FEED_PATTERN.to_owned()],
+            group: FEED_GROUP.to_owned(),
             options: GroupRequest { ack_timeout: Some(Nanos::from_secs(2)), ..GroupRequest::default() },
             subscription_id: "customer".to_owned(),
             credits: 16,
@@ -43,13 +44,19 @@ impl Customer {
         let at = |seconds| WorldTime::ZERO.after(seconds * SECOND);
         let mut planned = vec![
             (at(0), create(FIXED_TOPIC, 0, 100)),
-            (at(0), create(&format!("{FEEDS}early"), 0, 100)),
+            (at(0), create(FEEDS[0], 0, 100)),
             (at(1), subscribe.into()),
             (at(2), AdvanceClock { by: Duration::from_secs(3600), patience: None }.into()),
-            (at(4), create(&format!("{FEEDS}late"), 1, 100)),
+            (at(4), create(FEEDS[1], 1, 100)),
         ];
         planned.retain(|_| setup.customer);
         Self { planned, acts_at: setup.customer.then_some(WorldTime::ZERO), webhooks: 0, has_tuned: false }
+    }
+
+    /// Returns a call that it has yet to make. Its subscription never ends.
+    pub(super) fn pending(&self) -> Option<&Request> {
+        let mut requests = self.planned.iter().map(|(_, request)| request);
+        requests.find(|request| !matches!(request, Request::SubscribeTopics(_)))
     }
 
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
@@ -70,18 +77,17 @@ impl Customer {
         }
         let topic = || LIVE_TOPIC.to_owned();
         let page = String::new();
-        let mut unfinished = turn.history.customer.unfinished();
-        turn.draw.shuffle(&mut unfinished);
-        for message_id in unfinished.into_iter().take(4) {
+        for _ in 0..2 {
+            let message_id = format!("call-{}", turn.draw.below(self.webhooks + 1));
             let event = EventName { partition_key: String::new(), message_id };
-            turn.call(Caller::Customer, DescribeEvents { topic: topic(), event, in_full: true });
+            turn.call(Caller::Nobody, DescribeEvents { topic: topic(), event, in_full: true });
         }
         if turn.draw.coin() {
-            turn.call(Caller::Customer, ListScheduled { topic: topic(), limit: 2, page });
+            turn.call(Caller::Nobody, ListScheduled { topic: topic(), limit: 2, page });
         } else {
             let group = format!("endpoint:{WEBHOOK_ENDPOINT}");
             turn.call(
-                Caller::Customer,
+                Caller::Nobody,
                 ListDead { topic: topic(), group, limit: 0, page, order: LetterOrder::Position },
             );
         }
@@ -94,11 +100,9 @@ impl Customer {
         turn: &mut Turn<'_>,
     ) {
         let next = match (&request, result) {
-            (Request::DescribeEvents(_) | Request::ListScheduled(_) | Request::ListDead(_), _)
-            | (Request::Settle(_) | Request::AdvanceClock(_), _)
-            | (Request::SetSchedule(_), Err(Refused::Invalid(_))) => Vec::new(),
+            (Request::AdvanceClock(_), _) | (Request::SetSchedule(_), Err(Refused::Invalid(_))) => Vec::new(),
             (Request::CreateTopic(call), Ok(_)) if call.topic == FIXED_TOPIC => {
-                let headers = Some(vec![Header::new("Authorization", format!("{SECRET}fixed"))]);
+                let headers = Some(vec![Header::new(MIX_HEADER, "fixed")]);
                 vec![SetEndpoint { headers, ..impatient(FIXED_TOPIC, "fixed", FIXED_URL.to_owned()) }.into()]
             }
             (Request::CreateTopic(call), Ok(_)) => schedules(&call.topic),
@@ -122,28 +126,12 @@ impl Customer {
     }
 }
 
-/// Acknowledges the deliveries of the subscription.
-pub(super) fn receive(deliveries: &[Delivered], turn: &mut Turn<'_>) {
-    for delivered in deliveries {
-        turn.history.customer.delivered(delivered, &mut turn.history.findings);
-        let Delivered { membership, delivery, .. } = delivered;
-        let seq = delivery.grant.seq;
-        let attempt = delivery.attempt;
-        let granted = delivery.grant.op;
-        let settlements = vec![Settlement { seq, attempt, granted, disposition: Disposition::Ack }];
-        turn.call(
-            Caller::Customer,
-            Settle { membership: (**membership).clone(), settlements, reports: Vec::new() },
-        );
-    }
-}
-
 fn webhook(number: u64, turn: &mut Turn<'_>) -> ScheduleWebhook {
     let origin = if turn.draw.below(3) == 0 { DEAD_ORIGIN } else { LIVE_ORIGIN };
     ScheduleWebhook {
         url: format!("{origin}/{}?n={number}", number % 3),
-        body: if turn.draw.coin() { number.to_string().into_bytes() } else { Vec::new() }.into(),
-        headers: vec![Header::new("Authorization", format!("{SECRET}{number}"))],
+        body: format!("call-{number}").into_bytes().into(),
+        headers: vec![Header::new(MIX_HEADER, number.to_string())],
         id: format!("call-{number}"),
         timing: WebhookTiming::Once(Due::At(turn.wall_ms + turn.draw.below(2000) as i64)),
         is_allowed: true,
@@ -168,7 +156,7 @@ fn impatient(topic: &str, name: &str, target: String) -> SetEndpoint {
 /// Returns an event whose meta names a URL that its topic's endpoint must not post to.
 fn forged(topic: &str) -> Request {
     let meta = vec![(WEBHOOK_URL_KEY.to_owned(), format!("{DEAD_ORIGIN}/forged"))];
-    let event = EventData { meta, ..event("forged".to_owned(), 1, "forged") };
+    let event = EventData { meta, ..event("forged", 1) };
     Publish { topic: topic.to_owned(), event, when_full: WhenFull::Wait }.into()
 }
 
@@ -193,7 +181,16 @@ fn schedules(topic: &str) -> Vec<Request> {
         let name = name.to_owned();
         let cron = String::new();
         let zone = String::new();
-        SetSchedule { topic, event: event(name.clone(), 0, ""), name, cron, zone, every_ms, options }.into()
+        SetSchedule {
+            event: event(&format!("{topic} {name}"), 0),
+            topic,
+            name,
+            cron,
+            zone,
+            every_ms,
+            options,
+        }
+        .into()
     };
     all.into_iter().map(declare).collect()
 }

@@ -7,7 +7,7 @@ use chronon_core::types::Protocol;
 use chronon_db::events::TopicConfig;
 
 use super::calls::{Caller, Turn};
-use super::setup::event;
+use super::setup::{event, padded};
 use crate::config::BrokerSetup;
 use crate::time::{SECOND, WorldTime};
 
@@ -38,7 +38,7 @@ impl DedicatedUser {
         if self.calls.is_empty() && !turn.is_healed {
             self.topics += 1;
             let topic = || format!("dedicated-{}", self.topics);
-            let event = event("only".to_owned(), turn.wall_ms, &"x".repeat(4096));
+            let event = padded(event(&topic(), turn.wall_ms), 4096);
             let dedicated = Some(Dedicated { protocol: Some(*turn.draw.pick(Protocol::ALL)) });
             self.calls = vec![
                 DeleteTopic { topic: topic() }.into(),

@@ -8,7 +8,7 @@ use chronon_broker::api::{
 };
 use chronon_db::events::{Due, EventData, EventName, Published};
 
-use super::super::names::{self, BY_HAND, NEVER_MS, ORDERS, START_MS, TICK_KEYS, TICKS};
+use super::super::names::{self, NEVER_MS, ORDERS, START_MS, TICK_KEYS, TICKS};
 use super::calls::{Caller, Turn};
 use super::publisher::with_content;
 use super::setup::event;
@@ -20,8 +20,6 @@ pub(super) struct Editor {
     is_active: bool,
     /// The calls to make, each with its earliest time.
     planned: Vec<(WorldTime, Request)>,
-    /// The time at which it next asks for the fates that it does not know.
-    inquires_at: WorldTime,
     /// The time of its next edit of a schedule, if it makes any.
     updates_at: Option<WorldTime>,
     schedules: u64,
@@ -51,13 +49,7 @@ impl Editor {
             ));
         }
         let updates_at = (setup.edits && !setup.schedules.is_empty()).then_some(WorldTime::ZERO);
-        Self {
-            is_active: setup.edits,
-            planned,
-            inquires_at: WorldTime::ZERO,
-            updates_at,
-            schedules: setup.schedules.len() as u64,
-        }
+        Self { is_active: setup.edits, planned, updates_at, schedules: setup.schedules.len() as u64 }
     }
 
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {
@@ -70,12 +62,6 @@ impl Editor {
             let name = names::schedule(turn.draw.below(self.schedules) as usize);
             // A second edit races the first.
             (0..turn.draw.between(1, 2)).for_each(|_| edit_schedule(&name, turn));
-        }
-        if turn.is_healed && now >= self.inquires_at {
-            self.inquires_at = now.after(SECOND);
-            let mut undecided = turn.history.undecided();
-            turn.draw.shuffle(&mut undecided);
-            undecided.into_iter().take(4).for_each(|name| turn.call(Caller::Nobody, describe(name)));
         }
     }
 
@@ -143,8 +129,8 @@ fn edit_schedule(name: &str, turn: &mut Turn<'_>) {
         ..UpdateSchedule::default()
     };
     turn.call(Caller::Nobody, update);
-    let id = format!("{BY_HAND}{}", turn.calls.last().0);
-    let event = EventData { ordering_key, ..event(id, 1, "single") };
+    let id = format!("by-hand-{}", turn.calls.last().0);
+    let event = EventData { ordering_key, ..event(&id, 1) };
     turn.call(Caller::Nobody, Publish { topic: TICKS.to_owned(), event, when_full: WhenFull::Wait });
 }
 

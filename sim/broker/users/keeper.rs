@@ -9,11 +9,12 @@ use std::time::Duration;
 use chronon_broker::api::{
     Backup, BackupRecord, CancelEvents, Claim, Claimed, Coverage, DeleteTopic, GroupRequest, Item,
     ListScheduled, PauseTopic, Publish, Refused, ReplaceEvent, Replay, Request, RescheduleEvents, Response,
-    Restore, RestoreProgress, Settle, WhenFull,
+    Restore, RestoreProgress, WhenFull,
 };
 use chronon_broker::format::backup::{FileReader, FileWriter, decode, encode};
-use chronon_db::events::{Disposition, Due, EventData, Expires, KeptFrom, Settlement};
+use chronon_db::events::{Disposition, Due, EventData, Expires, KeptFrom};
 
+use super::super::fields::settle;
 use super::super::names::{NEVER_MS, VAULT, WORKERS};
 use super::calls::{Caller, Turn};
 use super::publisher::with_content;
@@ -78,6 +79,15 @@ impl Keeper {
         self.reader.call(Caller::VaultReader, turn);
     }
 
+    /// Returns true until it has restored its topic, and taken the last backup.
+    pub(super) fn is_busy(&self) -> bool {
+        match self.stage {
+            Stage::Working | Stage::Closing => true,
+            Stage::Restoring => !self.reader.duties.is_empty(),
+            Stage::Done => false,
+        }
+    }
+
     /// Takes the end of the writer's call.
     pub(super) fn wrote(
         &mut self,
@@ -88,16 +98,10 @@ impl Keeper {
         let is_optional = matches!(request, Request::Claim(_) | Request::Settle(_));
         let is_done = is_optional || matches!(result, Ok(_) | Err(Refused::Invalid(_)));
         if let Ok(Response::Claim(Claimed { deliveries: claimed, .. })) = result {
-            for of in claimed {
+            for delivered in claimed {
                 let term = Disposition::Term { why: "simulated failure".to_owned() };
                 let disposition = if turn.draw.coin() { Disposition::Ack } else { term };
-                let grant = of.delivery.grant;
-                let attempt = of.delivery.attempt;
-                let settlements =
-                    vec![Settlement { seq: grant.seq, attempt, granted: grant.op, disposition }];
-                self.writer.duties.push_back(
-                    Settle { membership: (*of.membership).clone(), settlements, reports: Vec::new() }.into(),
-                );
+                self.writer.duties.push_back(settle(&delivered, disposition));
             }
         }
         let pause_ns = if self.count < EVENTS_MIN { 0 } else { 2 * SECOND };
@@ -116,10 +120,7 @@ impl Keeper {
         self.reader.end(result.is_ok() || was_deleted, 3 * SECOND, turn);
         let duties = &mut self.reader.duties;
         match (request, result) {
-            (Request::ListScheduled(call), Ok(Response::ListScheduled(page))) if !page.next.is_empty() => {
-                duties.push_back(ListScheduled { page: page.next, ..call.clone() }.into());
-                self.reader.calls_at = Some(turn.now);
-            }
+            (Request::ListScheduled(_), result) => turn_page(request, result, turn),
             (Request::Backup(_), Ok(_)) if self.stage == Stage::Closing => {
                 let records = match read_file(&write_file(&items)) {
                     Ok(records) => records,
@@ -208,7 +209,7 @@ impl Keeper {
     fn publish(&mut self, due: Due, turn: &mut Turn<'_>) -> Request {
         self.count += 1;
         let id = format!("v{}", self.count);
-        let mut event = with_content(event(id.clone(), 0, ""), &id, turn);
+        let mut event = with_content(event(&id, 0), &id, turn);
         event.due = due;
         let is_far = matches!(due, Due::At(NEVER_MS..));
         if is_far {
@@ -266,6 +267,16 @@ impl Lane {
             (true, false) => 0,
         };
         self.calls_at = Some(turn.in_about(pause_ns));
+    }
+}
+
+/// Asks for the next page of a listing. The model expects that call at once.
+pub(super) fn turn_page(request: &Request, result: Result<Response, Refused>, turn: &mut Turn<'_>) {
+    if let Request::ListScheduled(call) = request
+        && let Ok(Response::ListScheduled(page)) = result
+        && !page.next.is_empty()
+    {
+        turn.call(Caller::Pager, ListScheduled { page: page.next, ..call.clone() });
     }
 }
 

@@ -3,8 +3,9 @@
 
 use chronon_broker::api::{DescribeTopics, Publish, Refused, Response, WhenFull};
 
+use super::super::names::LOAD;
 use super::calls::{Caller, Turn};
-use super::setup::{create, event};
+use super::setup::{create, event, padded};
 use crate::config::BrokerSetup;
 
 #[derive(Clone, Default)]
@@ -33,12 +34,12 @@ impl Load {
         while self.open < most {
             (self.open, self.sent) = (self.open + 1, self.sent + 1);
             let request = if !self.has_topic {
-                create(TOPIC, self.partitions, 0)
+                create(LOAD, self.partitions, 0)
             } else if turn.is_healed {
-                DescribeTopics { topic: Some(TOPIC.to_owned()) }.into()
+                DescribeTopics { topic: Some(LOAD.to_owned()) }.into()
             } else {
-                let event = event(self.sent.to_string(), turn.wall_ms, &"x".repeat(PAYLOAD_BYTES));
-                Publish { topic: TOPIC.to_owned(), event, when_full: WhenFull::Wait }.into()
+                let event = padded(event(&self.sent.to_string(), turn.wall_ms), PAYLOAD_BYTES);
+                Publish { topic: LOAD.to_owned(), event, when_full: WhenFull::Wait }.into()
             };
             turn.call(Caller::Load, request);
         }
@@ -74,5 +75,4 @@ impl Load {
     }
 }
 
-const TOPIC: &str = "load";
 const PAYLOAD_BYTES: usize = 2048;

@@ -1,12 +1,15 @@
 //! Simulated users of the brokers. They act at ticks, and on the items and replies of their calls.
 //!
+//! The generator draws its calls at random, and the others follow scripts. None judges a reply: this file shows each
+//! call to the model, or to the user's own part of the history.
+//!
 //! The operator first creates the topics. After the fault phase the publishers stop, the consumers
 //! go on, and the operator resumes and redrives whatever is paused or dead.
 
-mod auditor;
 mod backup_user;
 mod calls;
 mod campaign;
+mod cast;
 mod consumer;
 mod customer;
 mod dedicated;
@@ -24,66 +27,35 @@ mod setup;
 mod splitter;
 mod tenants;
 
-use chronon_broker::api::{CallId, ClaimedRecords, Item, Refused, Request, Response};
+use chronon_broker::api::{CallId, Item, Refused, Request, Response};
 use chronon_broker::io::{Input, Post, PostOutcome};
+use chronon_broker::report::Report;
 use chronon_core::types::{GroupInit, NodeId};
 
-use super::history::{Findings, History};
+use super::fields::claimed_by;
+use super::history::{Findings, History, Placement};
+use super::model::Model;
+use super::names::RECEIVER;
 pub(crate) use super::names::wall_ms;
-use super::names::{MIX_URLS, RECEIVER};
 use super::posting::EndpointLimits;
 use super::tuning;
 use crate::config::BrokerSetup;
 use crate::random::Draw;
 use crate::time::WorldTime;
-use auditor::Auditor;
-use backup_user::BackupUser;
 use calls::{Caller, Calls, Turn};
-use campaign::Campaign;
-use consumer::Consumer;
-use customer::Customer;
-use dedicated::DedicatedUser;
-use editor::Editor;
-pub(crate) use generated::Generated;
-use kafka::KafkaUsers;
-use keeper::Keeper;
-use load::Load;
-use node_operator::NodeOperator;
-use officer::Officer;
-use operator::Operator;
-use placer::Placer;
-use publisher::{EdgePublisher, Publisher};
-use splitter::Splitter;
-use tenants::Tenants;
+use cast::Cast;
 
-/// All users of a run.
+/// All users of a run, and their oracles.
 #[derive(Clone)]
 pub(crate) struct Users {
     pub history: History,
-    pub generated: Option<Generated>,
+    pub model: Model,
     /// True until an upgrade has ended. No node joins meanwhile, because its build might lack the newest schema.
     pub is_upgrading: bool,
+    cast: Cast,
     calls: Calls,
     machines: usize,
     is_healed: bool,
-    placer: Placer,
-    node_operator: NodeOperator,
-    edge_publisher: EdgePublisher,
-    load: Load,
-    dedicated: DedicatedUser,
-    campaign: Campaign,
-    operator: Operator,
-    publisher: Publisher,
-    editor: Editor,
-    splitter: Splitter,
-    keeper: Keeper,
-    backup_user: BackupUser,
-    auditor: Auditor,
-    consumers: Vec<Consumer>,
-    officer: Officer,
-    tenants: Tenants,
-    customer: Customer,
-    kafka: KafkaUsers,
 }
 
 /// An occasion for users to act.
@@ -106,60 +78,54 @@ pub(crate) enum Stimulus {
 }
 
 impl Users {
-    pub(crate) fn new(setup: &BrokerSetup, catalog: &GroupInit, nodes: &[NodeId]) -> Self {
+    /// `groups` are those of the brokers.
+    pub(crate) fn new(
+        setup: &BrokerSetup,
+        catalog: &GroupInit,
+        groups: &[GroupInit],
+        nodes: &[NodeId],
+    ) -> Self {
         let machines = nodes.len();
         Self {
             history: History::new(setup, catalog, machines),
-            generated: None,
+            model: Model::new(setup, groups, machines),
             is_upgrading: false,
+            cast: Cast::new(setup, catalog, nodes),
             calls: Calls::default(),
             machines,
             is_healed: false,
-            placer: setup.placement.as_ref().map(|of| Placer::new(of, &catalog.voters)).unwrap_or_default(),
-            node_operator: NodeOperator::new(setup),
-            edge_publisher: EdgePublisher::new(setup),
-            load: Load::new(setup),
-            dedicated: DedicatedUser::new(setup),
-            campaign: Campaign::new(setup),
-            operator: Operator::new(setup, nodes),
-            publisher: Publisher::new(setup),
-            editor: Editor::new(setup),
-            splitter: Splitter::new(setup),
-            keeper: Keeper::new(setup),
-            backup_user: BackupUser::new(setup),
-            auditor: Auditor::new(setup),
-            consumers: Consumer::all(setup),
-            officer: Officer::new(setup),
-            tenants: Tenants::new(setup),
-            customer: Customer::new(setup),
-            kafka: KafkaUsers::new(setup),
         }
     }
 
     /// Checks that the users of a run with placement have finished.
-    pub(crate) fn owed(&self, findings: &mut Findings) {
-        let pending = self.placer.pending().map(|change| format!("{change:?}"));
-        let pending = pending.or(self.dedicated.pending().map(|call| call.name().to_owned()));
-        findings.check("UsersServed", pending.is_none(), || {
-            format!("expected an answer to {pending:?}, but the call keeps failing")
-        });
-        findings.check("UsersServed", self.load.is_done(), || {
-            "expected the writers to find their events, but their calls keep failing".to_owned()
-        });
+    pub(crate) fn owed_by_placers(&self, findings: &mut Findings) {
+        self.cast.owed_by_placers(findings);
     }
 
-    /// Shows a post to the oracles of its endpoint's owner.
-    pub(crate) fn posted(
-        &mut self,
-        (now, machine): (WorldTime, usize),
-        post: &Post,
-        is_processed: bool,
-        outcome: &PostOutcome,
+    /// Checks every other obligation. The run does not wait for the events that are due after `due_ms_max`.
+    pub(crate) fn owed(
+        &self,
+        now: WorldTime,
+        placement: &Placement,
+        due_ms_max: i64,
+        findings: &mut Findings,
     ) {
-        match self.generated.as_mut().filter(|_| post.target.starts_with(MIX_URLS)) {
-            Some(generated) => generated.posted((now, machine), post, outcome, &mut self.history),
-            None => self.history.posted(now, post, is_processed, outcome),
-        }
+        self.cast.owed(&self.calls, placement.is_whole, findings);
+        self.model.owed(due_ms_max, findings);
+        self.history.owed(now, placement, findings);
+    }
+
+    pub(crate) fn posted(&mut self, now: WorldTime, machine: usize, post: &Post, outcome: &PostOutcome) {
+        let history = &mut self.history;
+        history.rates.posted(now, post, &mut history.findings);
+        self.model.posted(machine, post, outcome, &mut history.findings);
+        history.trails.posted(now, post, self.model.is_from_restored_topic(post), outcome);
+    }
+
+    /// Takes an entry of a broker's log output.
+    pub(crate) fn reported(&mut self, now: WorldTime, report: &Report) {
+        self.history.reported(now, report);
+        self.model.reported(report, &mut self.history.findings);
     }
 
     /// Returns the limits of a post's endpoint, if it has a fixed URL and they have never changed.
@@ -168,15 +134,16 @@ impl Users {
             let (concurrency, rate) = tuning::hook(setup);
             return Some(EndpointLimits { concurrency, rate });
         }
-        let endpoint = self.generated.as_ref()?.model.unchanged_endpoint(post)?;
+        let endpoint = self.model.unchanged_endpoint(post)?;
         Some(EndpointLimits { concurrency: endpoint.concurrency, rate: endpoint.rate })
     }
 
     /// Ends the fault phase, in which the nodes `wiped` have lost their disks.
     pub(crate) fn heal(&mut self, now: WorldTime, wiped: &[NodeId]) {
-        self.operator.note_wiped(wiped);
+        self.cast.operator.note_wiped(wiped);
         self.is_healed = true;
-        self.history.healed(now, wall_ms(now));
+        self.history.healed(now);
+        self.model.healed(wall_ms(now));
     }
 
     /// Lets the users react. Returns their inputs for the brokers, each with its machine's index.
@@ -186,72 +153,32 @@ impl Users {
         stimulus: Stimulus,
         draw: &mut Draw,
     ) -> Vec<(usize, Input)> {
-        let Self {
-            history,
-            generated,
-            is_upgrading,
-            calls,
-            machines,
-            is_healed,
-            placer,
-            node_operator,
-            edge_publisher,
-            load,
-            dedicated,
-            campaign,
-            operator,
-            publisher,
-            editor,
-            splitter,
-            keeper,
-            backup_user,
-            auditor,
-            consumers,
-            officer,
-            tenants,
-            customer,
-            kafka,
-        } = self;
-        let turn = Turn {
+        let cast = &mut self.cast;
+        let turn = &mut Turn {
             now,
             wall_ms: wall_ms(now),
-            is_healed: *is_healed,
-            machines: *machines,
+            is_healed: self.is_healed,
+            machines: self.machines,
             draw,
-            calls,
-            history,
-        };
-        let mut scene = Scene {
-            turn,
-            generated,
-            placer,
-            node_operator,
-            edge_publisher,
-            load,
-            dedicated,
-            campaign,
-            operator,
-            publisher,
-            editor,
-            splitter,
-            keeper,
-            backup_user,
-            auditor,
-            consumers,
-            officer,
-            tenants,
-            customer,
-            kafka,
+            calls: &mut self.calls,
+            history: &mut self.history,
+            model: &mut self.model,
         };
         match stimulus {
-            Stimulus::Tick => scene.tick(*is_upgrading),
-            Stimulus::Item { call, item, bytes } => scene.item(call, item, bytes),
-            Stimulus::Reply { call, result, bytes } => scene.end(call, *result, bytes),
-            Stimulus::Disconnect(call) => scene.cancel(call),
+            Stimulus::Tick => {
+                for call in turn.calls.select(|open| open.until <= now) {
+                    cancel(cast, call, turn);
+                }
+                turn.model.survey(now, &mut turn.history.findings);
+                cast.tick(self.is_upgrading, turn);
+            }
+            Stimulus::Item { call, item, bytes } => take_item(cast, call, item, bytes, turn),
+            Stimulus::Reply { call, result, bytes } => end(cast, call, *result, bytes, turn),
+            Stimulus::Disconnect(call) => cancel(cast, call, turn),
             Stimulus::Down(machine) => {
-                scene.turn.calls.avoided.retain(|other| *other != machine);
-                for call in scene.calls_where(|open| open.machine == machine) {
-                    scene.end(call, Err(Refused::Unavailable("the connection was lost".to_owned())), 0);
+                turn.calls.avoided.retain(|other| *other != machine);
+                for call in turn.calls.select(|open| open.machine == machine) {
+                    end(cast, call, Err(Refused::Unavailable("the connection was lost".to_owned())), 0, turn);
                 }
             }
         }
@@ -259,7 +186,7 @@ impl Users {
     }
 
     pub(crate) fn has_set_up(&self) -> bool {
-        self.operator.has_set_up()
+        self.cast.operator.has_set_up()
     }
 
     /// Takes a machine out of the users' rotation or puts it back, as a health check does.
@@ -286,7 +213,6 @@ impl Users {
 
     /// Ends the users' work for good. Returns the inputs that cancel their calls.
     pub(crate) fn dismiss(&mut self) -> Vec<(usize, Input)> {
-        self.generated = None;
         let mut inputs = Vec::new();
         for (call, open) in std::mem::take(&mut self.calls.open) {
             inputs.push((open.machine, Input::Cancel { call }));
@@ -298,241 +224,68 @@ impl Users {
     }
 }
 
-/// The users during one reaction.
-struct Scene<'a> {
-    turn: Turn<'a>,
-    generated: &'a mut Option<Generated>,
-    placer: &'a mut Placer,
-    node_operator: &'a mut NodeOperator,
-    edge_publisher: &'a mut EdgePublisher,
-    load: &'a mut Load,
-    dedicated: &'a mut DedicatedUser,
-    campaign: &'a mut Campaign,
-    operator: &'a mut Operator,
-    publisher: &'a mut Publisher,
-    editor: &'a mut Editor,
-    splitter: &'a mut Splitter,
-    keeper: &'a mut Keeper,
-    backup_user: &'a mut BackupUser,
-    auditor: &'a mut Auditor,
-    consumers: &'a mut [Consumer],
-    officer: &'a mut Officer,
-    tenants: &'a mut Tenants,
-    customer: &'a mut Customer,
-    kafka: &'a mut KafkaUsers,
+fn take_item(cast: &mut Cast, call: CallId, item: Item, bytes: usize, turn: &mut Turn<'_>) {
+    let Some(caller) = turn.calls.open.get(&call).map(|open| open.caller) else { return };
+    let is_read = cast.reads(caller, call, turn);
+    let open = turn.calls.open.get_mut(&call).expect("the call is open");
+    if matches!(open.request, Request::Subscribe(_) | Request::WatchEvent(_) | Request::Replay(_)) {
+        let is_first = !std::mem::replace(&mut open.has_items, true);
+        turn.history.findings.check("RepliesFollow", is_first == matches!(item, Item::Opened), || {
+            format!("expected a {} to report once and first that it is open", open.request.name())
+        });
+    }
+    if !is_read {
+        open.unread += bytes;
+    } else if bytes > 0 {
+        turn.calls.outbox.push((open.machine, Input::Consumed { call, bytes }));
+    }
+    match &item {
+        Item::Record(_) => open.items.push(item.clone()),
+        Item::Deliveries(deliveries) => {
+            turn.history.anyone_received(deliveries);
+            turn.history.trails.delivered(turn.now, deliveries);
+        }
+        _ => {}
+    }
+    if caller.is_modelled() {
+        turn.model.streamed(turn.now, call, &item, &mut turn.history.findings);
+    }
+    cast.receive(caller, call, item, turn);
 }
 
-impl Scene<'_> {
-    fn tick(&mut self, is_upgrading: bool) {
-        let now = self.turn.now;
-        for call in self.calls_where(|open| open.until <= now) {
-            if let Some(open) = self.turn.calls.open.get(&call).filter(|open| open.caller == Caller::Auditor)
-            {
-                self.turn.history.findings.check("UsersServed", false, || {
-                    format!(
-                        "expected a broker to answer the auditor's {}, but it never did",
-                        open.request.name()
-                    )
-                });
-            }
-            self.cancel(call);
-        }
-        self.read_backups();
-        if !is_upgrading {
-            self.placer.tick(&mut self.turn);
-            if !self.placer.is_turning_on() {
-                self.node_operator.tick(&mut self.turn);
-            }
-        }
-        if now < self.placer.users_at {
-            return;
-        }
-        self.generated.iter_mut().for_each(|generated| generated.tick(&mut self.turn));
-        self.load.tick(&mut self.turn);
-        self.dedicated.tick(&mut self.turn);
-        self.kafka.tick(&mut self.turn);
-        self.backup_user.tick(&mut self.turn);
-        self.operator.tick(&mut self.turn);
-        if self.operator.has_set_up() {
-            self.publisher.tick(&mut self.turn);
-            self.edge_publisher.tick(&mut self.turn);
-            self.editor.tick(&mut self.turn);
-            self.campaign.tick(&mut self.turn);
-            self.splitter.tick(self.publisher, &mut self.turn);
-            // A split must not reach the vault between its last backup and the check of its restore.
-            if !self.turn.is_healed || self.turn.history.splits.are_over() {
-                self.keeper.tick(&mut self.turn);
-            }
-            self.auditor.tick(&mut self.turn);
-            self.officer.tick(&mut self.turn);
-            self.customer.tick(&mut self.turn);
-            self.tenants.tick(self.officer.tokens, &mut self.turn);
-            for (index, consumer) in self.consumers.iter_mut().enumerate() {
-                consumer.tick(Caller::Consumer(index), &mut self.turn);
-            }
-        }
-    }
+fn cancel(cast: &mut Cast, call: CallId, turn: &mut Turn<'_>) {
+    let Some(open) = turn.calls.open.get(&call) else { return };
+    turn.calls.outbox.push((open.machine, Input::Cancel { call }));
+    turn.model.abandoned(call);
+    end(cast, call, Err(Refused::Unavailable("the call was cancelled".to_owned())), 0, turn);
+}
 
-    /// The readers of backups read only at ticks, so a broker has to wait for them.
-    fn read_backups(&mut self) {
-        let Calls { open, outbox, .. } = &mut *self.turn.calls;
-        let is_read = |open: &calls::OpenCall| {
-            matches!(open.caller, Caller::VaultReader | Caller::BackupUser)
-                || open.caller == Caller::Generator && matches!(open.request, Request::Backup(_))
-        };
-        for (call, open) in open.iter_mut().filter(|(_, open)| is_read(open) && open.unread > 0) {
-            outbox.push((
-                open.machine,
-                Input::Consumed { call: *call, bytes: std::mem::take(&mut open.unread) },
-            ));
-        }
+fn end(cast: &mut Cast, call: CallId, result: Result<Response, Refused>, bytes: usize, turn: &mut Turn<'_>) {
+    let Some(open) = turn.calls.open.remove(&call) else { return };
+    let bytes = bytes + open.unread;
+    if bytes > 0 {
+        turn.calls.outbox.push((open.machine, Input::Consumed { call, bytes }));
     }
-
-    fn item(&mut self, call: CallId, item: Item, bytes: usize) {
-        let Some(open) = self.turn.calls.open.get_mut(&call) else { return };
-        let caller = open.caller;
-        let machine = open.machine;
-        if matches!(open.request, Request::Subscribe(_) | Request::WatchEvent(_) | Request::Replay(_)) {
-            let is_first = !std::mem::replace(&mut open.has_items, true);
-            self.turn.history.findings.check(
-                "RepliesFollow",
-                is_first == matches!(item, Item::Opened),
-                || format!("expected a {} to report once and first that it is open", open.request.name()),
-            );
-        }
-        if caller == Caller::VaultReader
-            || caller == Caller::BackupUser && self.backup_user.is_slow(self.turn.now)
-            || self.generated.as_ref().is_some_and(|generated| generated.lags(self.turn.now, call))
-            || matches!(caller, Caller::Consumer(index) if !self.consumers[index].reads())
-        {
-            open.unread += bytes;
-        } else if bytes > 0 {
-            self.turn.calls.outbox.push((machine, Input::Consumed { call, bytes }));
-        }
-        if let Item::Deliveries(deliveries) = &item {
-            self.turn.history.anyone_received(deliveries);
-        }
-        match (caller, &open.request, item) {
-            (Caller::Consumer(index), _, Item::Deliveries(all)) => {
-                self.consumers[index].receive(all, &mut self.turn)
-            }
-            (Caller::Generator, _, item) => {
-                if matches!(item, Item::Record(_)) {
-                    open.items.push(item.clone());
-                }
-                self.generated
-                    .iter_mut()
-                    .for_each(|generated| generated.receive(call, &item, &mut self.turn));
-            }
-            (Caller::Customer, _, Item::Deliveries(all)) => customer::receive(&all, &mut self.turn),
-            (Caller::Tenant, request, Item::Deliveries(all)) => {
-                let history = &mut *self.turn.history;
-                history.access.streamed(self.turn.wall_ms, (call, request), &mut history.findings);
-                all.iter()
-                    .for_each(|of| history.access.delivered_from(of.partition.id, &of.partition.topic.name));
-                self.tenants.receive(&all, self.officer.tokens, &mut self.turn);
-            }
-            (Caller::Tenant, request @ Request::Administer(_), _) => {
-                let history = &mut *self.turn.history;
-                history.access.admitted((call, request), &mut history.findings);
-            }
-            (_, Request::WatchEvent(watch), Item::Fate(Some(fate))) => {
-                self.turn.history.watched(call, &watch.event, &fate);
-            }
-            (Caller::VaultReader | Caller::Auditor, _, item) | (_, Request::Backup(_), item) => {
-                open.items.push(item)
-            }
-            _ => {}
-        }
+    let request = &open.request;
+    let history = &mut *turn.history;
+    history.cuts.answered((call, request), &open.items, &result, &mut history.findings);
+    let claimed = claimed_by(&result);
+    history.anyone_received(claimed);
+    for delivered in claimed {
+        history.handovers.claimed(turn.now, delivered, &mut history.findings);
     }
-
-    fn cancel(&mut self, call: CallId) {
-        let Some(open) = self.turn.calls.open.get(&call) else { return };
-        self.turn.calls.outbox.push((open.machine, Input::Cancel { call }));
-        self.generated.iter_mut().for_each(|generated| generated.model.abandoned(call));
-        self.end(call, Err(Refused::Unavailable("the call was cancelled".to_owned())), 0);
+    match open.caller {
+        Caller::Kafka => history.kafka_answered((call, request), &result),
+        Caller::NodeOperator => history.nodes.answered(&result, &mut history.findings, &mut history.marks),
+        Caller::EdgePublisher => {
+            history.limits.answered(request, &result, &mut history.findings, &mut history.marks);
+        }
+        Caller::Operator => history.cluster.answered(request, &result),
+        _ => {}
     }
-
-    fn end(&mut self, call: CallId, result: Result<Response, Refused>, bytes: usize) {
-        let Some(open) = self.turn.calls.open.remove(&call) else { return };
-        let bytes = bytes + open.unread;
-        if bytes > 0 {
-            self.turn.calls.outbox.push((open.machine, Input::Consumed { call, bytes }));
-        }
-        let turn = &mut self.turn;
-        let request = open.request;
-        turn.history.cuts.answered((call, &request), &open.items, &result, &mut turn.history.findings);
-        if let Ok(
-            Response::Claim(claimed)
-            | Response::ClaimTopics(claimed)
-            | Response::ClaimRecords(ClaimedRecords { claimed, .. }),
-        ) = &result
-        {
-            turn.history.anyone_received(&claimed.deliveries);
-            for delivered in &claimed.deliveries {
-                turn.history.handovers.claimed(turn.now, delivered, &mut turn.history.findings);
-            }
-        }
-        if matches!(open.caller, Caller::Officer | Caller::Tenant) {
-            turn.history.access.answered(turn.wall_ms, (call, &request), &result, &mut turn.history.findings);
-        } else if open.caller == Caller::Auditor {
-            turn.history.ledger.answered(&request, &open.items, &result, &mut turn.history.findings);
-        } else if open.caller == Caller::Kafka {
-            turn.history.kafka_answered((call, &request), &result);
-        } else if open.caller == Caller::Customer {
-            turn.history.customer.answered(&request, &result, &mut turn.history.findings);
-        } else if open.caller == Caller::NodeOperator {
-            turn.history.nodes.answered(&result, &mut turn.history.findings, &mut turn.history.marks);
-        } else if open.caller == Caller::EdgePublisher {
-            let History { limits, findings, marks, .. } = &mut *turn.history;
-            limits.answered(&request, &result, findings, marks);
-        } else if !matches!(
-            open.caller,
-            Caller::Placer
-                | Caller::Load
-                | Caller::Dedicated
-                | Caller::Generator
-                | Caller::BackupUser
-                | Caller::Campaign
-        ) {
-            turn.history.answered(turn.now, (call, &request), &open.items, &result);
-        }
-        match open.caller {
-            Caller::Publisher => {
-                self.editor.published(&request, &result, turn);
-                self.publisher.ended(request, result.is_ok());
-            }
-            Caller::Placer => self.placer.ended(&result, turn),
-            Caller::NodeOperator => self.node_operator.ended(&result, turn),
-            Caller::EdgePublisher => self.edge_publisher.ended(&result, turn),
-            Caller::Load => self.load.ended(&result, turn),
-            Caller::Splitter => self.splitter.ended(request, &result, turn),
-            Caller::Dedicated => self.dedicated.ended(&result, turn),
-            Caller::Campaign => self.campaign.ended(result.is_ok(), turn),
-            Caller::Editor => self.editor.ended(request, &result, turn),
-            Caller::Operator => {
-                if matches!((&request, &result), (Request::PauseTopic(_), Ok(_))) {
-                    self.publisher.hurry();
-                }
-                self.operator.ended(&request, result, turn);
-            }
-            Caller::VaultWriter => self.keeper.wrote(&request, result, turn),
-            Caller::VaultReader => self.keeper.read(&request, open.items, result, turn),
-            Caller::BackupUser => self.backup_user.ended(turn),
-            Caller::Consumer(index) => self.consumers[index].ended(result, turn),
-            Caller::Auditor => self.auditor.ended(request, result, turn),
-            Caller::Officer => self.officer.ended(&result, turn),
-            Caller::Customer => self.customer.ended(request, &result, turn),
-            Caller::Kafka => self.kafka.ended(call, &request, result, turn),
-            Caller::Generator => {
-                let generated = self.generated.as_mut().expect("the run has a generator");
-                generated.ended((call, &request), open.items, &result, turn);
-            }
-            Caller::Tenant | Caller::Nobody => {}
-        }
+    if open.caller.is_modelled() {
+        turn.model.answered(turn.now, call, &result, &mut history.findings);
+        history.trails.answered(turn.now, request, &result);
     }
-
-    fn calls_where(&self, matches: impl Fn(&calls::OpenCall) -> bool) -> Vec<CallId> {
-        self.turn.calls.open.iter().filter(|(_, open)| matches(open)).map(|(call, _)| *call).collect()
-    }
+    cast.ended(call, open, result, turn);
 }

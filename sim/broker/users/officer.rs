@@ -31,8 +31,14 @@ pub(super) struct Officer {
 impl Officer {
     pub(super) fn new(setup: &BrokerSetup) -> Self {
         let enable = EnableAccess { hash: names::admin_token() }.into();
-        let duties = TENANT_TOPICS.iter().map(|topic| create(topic, 0, 0)).chain([enable]).collect();
+        let duties = TENANT_TOPICS.iter().map(|topic| create(topic, 0, 0)).chain([enable]);
+        let duties = if setup.access { duties.collect() } else { VecDeque::new() };
         Self { duties, tokens: 0, ended: 0, calls_at: setup.access.then_some(WorldTime::ZERO) }
+    }
+
+    /// Returns a call that it needs to enable access control.
+    pub(super) fn pending(&self) -> Option<&Request> {
+        if self.tokens == 0 { self.duties.front() } else { None }
     }
 
     pub(super) fn tick(&mut self, turn: &mut Turn<'_>) {

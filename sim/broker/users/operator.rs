@@ -81,6 +81,11 @@ impl Operator {
         }
     }
 
+    /// Returns a call that it must repeat until it succeeds.
+    pub(super) fn pending(&self) -> Option<&Request> {
+        self.duties.front().or(self.last_duties.first())
+    }
+
     pub(super) fn has_set_up(&self) -> bool {
         self.has_set_up
     }

@@ -9,7 +9,8 @@ use chronon_db::events::{Due, EventData, EventName, Mode, TopicConfig};
 use chronon_db::model::Retention;
 
 use super::super::names::{
-    self, COPY, FILTERED, HOOK, HOOK_GROUP, MIRROR, ORDERS, RECEIVER, RED, TICK_KEYS, TICKS, VAULT, WORKERS,
+    self, COPY, DISTANT_RULES, FILTERED, HOOK, HOOK_GROUP, MIRROR, MIX_HEADER, ORDERS, RECEIVER, RED,
+    TICK_KEYS, TICKS, VAULT, WORKERS,
 };
 use super::super::tuning;
 use crate::config::{BrokerSetup, Cron};
@@ -107,7 +108,7 @@ fn schedule(index: usize, cron: &Cron, draw: &mut Draw) -> Request {
     let ordering_key = (*draw.pick(&TICK_KEYS)).to_owned();
     SetSchedule {
         topic,
-        event: EventData { ordering_key, ..event(name.clone(), 0, &name) },
+        event: EventData { ordering_key, ..event(&name, 0) },
         name,
         cron,
         zone,
@@ -127,9 +128,9 @@ fn vault(setup: &BrokerSetup, draw: &mut Draw) -> Vec<Request> {
         dedup_window: Nanos::from_secs(YEARS_S),
         ..TopicConfig::default()
     };
-    let cron = "0 0 0 1 7 *".to_owned();
-    let zone = "Sim/Forward".to_owned();
-    let headers = setup.customer.then(|| vec![Header::new("Authorization", "Bearer vault")]);
+    let cron = DISTANT_RULES[0].0.to_owned();
+    let zone = String::new();
+    let headers = setup.customer.then(|| vec![Header::new(MIX_HEADER, "vault")]);
     // This one runs, and plans no occurrence ahead. Only the backup's position tells where it stands.
     let running = setup.customer.then(|| SetSchedule {
         topic: topic(),
@@ -137,7 +138,7 @@ fn vault(setup: &BrokerSetup, draw: &mut Draw) -> Vec<Request> {
         cron: cron.clone(),
         zone: zone.clone(),
         every_ms: 0,
-        event: EventData { ordering_key: "b".to_owned(), ..event("latest".to_owned(), 0, "report") },
+        event: EventData { ordering_key: "b".to_owned(), ..event("latest", 0) },
         options: ScheduleOptions { catch_up: CatchUp::Latest, ..ScheduleOptions::default() },
     });
     let mut calls = vec![
@@ -152,7 +153,7 @@ fn vault(setup: &BrokerSetup, draw: &mut Draw) -> Vec<Request> {
             cron,
             zone,
             every_ms: 0,
-            event: EventData { ordering_key: "a".to_owned(), ..event(name(), 0, "report") },
+            event: EventData { ordering_key: "a".to_owned(), ..event(&name(), 0) },
             options: Default::default(),
         }
         .into(),
@@ -162,18 +163,25 @@ fn vault(setup: &BrokerSetup, draw: &mut Draw) -> Vec<Request> {
     calls
 }
 
-/// Returns an event without keys or meta.
-pub(super) fn event(message_id: String, due_ms: i64, payload: &str) -> EventData {
+/// Returns an event without keys or meta. The model tells events apart by their payloads, so its payload is its id.
+pub(super) fn event(message_id: &str, due_ms: i64) -> EventData {
     EventData {
-        name: EventName { partition_key: String::new(), message_id },
+        name: EventName { partition_key: String::new(), message_id: message_id.to_owned() },
         ordering_key: String::new(),
         due: Due::At(due_ms),
         expires: None,
-        payload: Blob::from(payload.as_bytes().to_vec()),
+        payload: Blob::from(message_id.as_bytes().to_vec()),
         meta: Vec::new(),
         allow_duplicate: false,
         fields: None,
     }
+}
+
+/// Lengthens the payload of an event to at least `bytes`.
+pub(super) fn padded(event: EventData, bytes: usize) -> EventData {
+    let mut payload = event.payload.as_slice().to_vec();
+    payload.resize(bytes.max(payload.len()), b'.');
+    EventData { payload: payload.into(), ..event }
 }
 
 const BACKOFF: Nanos = Nanos::from_millis(100);

@@ -43,6 +43,12 @@ impl Splitter {
         }
     }
 
+    /// Returns true while a split may still change a topic.
+    pub(super) fn is_busy(&self, turn: &Turn<'_>) -> bool {
+        let mut topics = turn.model.logs().catalog().topics.values();
+        self.calls_at.is_none() || topics.any(|entry| !entry.layout.pending.is_empty())
+    }
+
     pub(super) fn tick(&mut self, publisher: &mut Publisher, turn: &mut Turn<'_>) {
         if turn.is_healed {
             return;
@@ -88,13 +94,7 @@ impl Splitter {
         let last = from.map_or(0, |count| count as i32 - 1);
         let mut partition_ids = turn.draw.pick(&[vec![0], vec![last], vec![0, last]]).clone();
         partition_ids.dedup();
-        // The history checks that each key of `ORDERS` stays in its partition.
-        SplitTopic {
-            topic: topic.to_owned(),
-            partition_ids,
-            moves_keys: topic != ORDERS && turn.draw.coin(),
-            from,
-        }
+        SplitTopic { topic: topic.to_owned(), partition_ids, moves_keys: turn.draw.coin(), from }
     }
 }
 

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use chronon_broker::api::{
     Administer, AlterTopic, Authorize, Claim, ConnectionId, Credential, Delivered, GroupRequest, LetterOrder,
-    ListDead, ListScheduled, ListTokens, ListTopics, Publish, PublishBatch, Request, SetEndpoint, Settle,
-    Subscribe, WhenFull,
+    ListDead, ListScheduled, ListTokens, ListTopics, Publish, PublishBatch, Request, SetEndpoint, Subscribe,
+    WhenFull,
 };
-use chronon_db::events::{Disposition, EventData, Settlement};
+use chronon_db::events::{Disposition, EventData};
 
+use super::super::fields::settle;
 use super::super::names::{self, TENANT_GROUPS, TENANT_TOPICS};
 use super::calls::{Caller, Turn};
 use super::setup::event;
@@ -90,22 +91,14 @@ impl Tenants {
 
     /// Acknowledges deliveries, each with any credential.
     pub(super) fn receive(&self, deliveries: &[Delivered], tokens: u64, turn: &mut Turn<'_>) {
-        for Delivered { membership, delivery, .. } in deliveries {
-            let seq = delivery.grant.seq;
-            let attempt = delivery.attempt;
-            let granted = delivery.grant.op;
-            let settlements = vec![Settlement { seq, attempt, granted, disposition: Disposition::Ack }];
-            call(
-                credential(tokens, turn),
-                Settle { membership: (**membership).clone(), settlements, reports: Vec::new() }.into(),
-                turn,
-            );
+        for delivered in deliveries {
+            call(credential(tokens, turn), settle(delivered, Disposition::Ack), turn);
         }
     }
 
     fn next_event(&mut self, turn: &Turn<'_>) -> EventData {
         self.events += 1;
-        event(format!("tenant-event-{}", self.events), turn.wall_ms, "private")
+        event(&format!("private-{}", self.events), turn.wall_ms)
     }
 }
 

@@ -72,12 +72,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let catalog = groups.find(|init| init.kind == "catalog").expect("brokers have a catalog").group;
         let machines =
             (0..self.machines.len()).filter(|index| self.serves_brokers(self.nodes[*index])).collect();
-        let uses_access_control = setup.access
-            || brokers
-                .users
-                .generated
-                .as_ref()
-                .is_some_and(|generated| generated.model.uses_access_control());
+        let uses_access_control = setup.access || brokers.users.model.uses_access_control();
         let mut calm = Calm::new(
             self.now,
             (self.config.seed, setup),

@@ -30,7 +30,7 @@ use crate::broker::object_store::{self, Course, ObjectStore};
 use crate::broker::pages::Listing;
 use crate::broker::placement::PlacementHistory;
 use crate::broker::tuning;
-use crate::broker::users::{Generated, Stimulus, Users, wall_ms};
+use crate::broker::users::{Stimulus, Users, wall_ms};
 use crate::config::{BrokerSetup, Build};
 use crate::oracle::Counts;
 use crate::random::{Draw, Purpose};
@@ -69,7 +69,7 @@ pub(super) struct Brokers {
     pub(super) progress_ns: u64,
     /// The total number of ops that the targets of moves had archived at the last check.
     copied: u64,
-    /// The number of occurrences from the fault phase that had been delivered then.
+    /// The number of occurrences from the fault phase that had been planned then.
     caught_up: usize,
 }
 
@@ -100,8 +100,7 @@ impl Brokers {
         let catalog = groups.iter().find(|init| init.kind == "catalog" && setup.groups.contains(&init.group));
         let catalog = catalog.expect("brokers have a catalog");
         let own = groups.iter().filter(|init| setup.groups.contains(&init.group));
-        let mut users = Users::new(setup, catalog, nodes);
-        users.generated = Generated::new(setup, &own.clone().cloned().collect::<Vec<_>>(), nodes);
+        let users = Users::new(setup, catalog, &Vec::from_iter(own.clone().cloned()), nodes);
         Self {
             hosts: vec![None; nodes.len()],
             boots: vec![0; nodes.len()],
@@ -134,8 +133,8 @@ impl Brokers {
 
     /// Shows the reference model an entry of one of the brokers' groups.
     pub(super) fn judge_entry(&mut self, now: WorldTime, init: &GroupInit, entry: &Entry) {
-        if let Some(generated) = &mut self.users.generated {
-            generated.model.logged(now, init, entry, &mut self.users.history.findings);
+        if self.calm.is_none() {
+            self.users.model.logged(now, init, entry, &mut self.users.history.findings);
         }
     }
 
@@ -235,6 +234,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             tuning::tighten(&mut config.limits, &mut draw);
         }
         brokers.calm.iter().for_each(|calm| calm.configure(&mut config));
+        brokers.users.model.started(machine, &config);
         let host = Host::new(setup, config, entropy);
         brokers.hosts[machine] = Some(host.unwrap_or_else(|error| panic!("{error}")));
         if let Some(settings) = setup.history.then(|| object_store::settings(setup)) {
@@ -249,7 +249,6 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let Some(brokers) = &mut self.brokers else { return };
         if brokers.hosts[machine].take().is_some() {
             brokers.users.history.rates.leads(self.now, machine, &[]);
-            brokers.users.generated.iter_mut().for_each(|generated| generated.model.restarted(machine));
             self.stimulate(Stimulus::Down(machine));
         }
     }
@@ -303,19 +302,14 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let mut owed = self.owed_by_placement();
         let Some(brokers) = &mut self.brokers else { return true };
         let is_late = healing_ns >= brokers.delay_ns + brokers.progress_ns + self.config.heal_ns / 4 * 3;
-        if is_late {
-            // An event gets a quarter of the healing time to arrive.
-            let last_due = WorldTime::from_nanos(self.now.as_nanos() - self.config.heal_ns / 4);
-            brokers.users.history.await_events_until(wall_ms(last_due));
-        }
+        // An event gets a quarter of the healing time to arrive.
+        let last_due = || WorldTime::from_nanos(self.now.as_nanos() - self.config.heal_ns / 4);
+        let due_ms_max = if is_late { wall_ms(last_due()) } else { i64::MAX };
         let lead_ms = brokers.users.history.log_lead_ms(wall_ms(self.now));
         owed.check("JumpWaits", lead_ms <= LEAD_MS_MAX, || {
             format!("expected the logs' time to return to the clocks, but one is {lead_ms} ms ahead")
         });
-        let to_users = brokers.users.history.owed(self.now, &placement);
-        owed.counts.merge(&to_users.counts);
-        owed.violations.extend(to_users.violations);
-        brokers.users.generated.iter().for_each(|generated| generated.owed(&mut owed));
+        brokers.users.owed(self.now, &placement, due_ms_max, &mut owed);
         owed.check("SchemaActivates", !can_activate || brokers.users.history.has_newest_schema(), || {
             "expected every group to get the newest schema once all nodes know it, but one lacks it"
                 .to_owned()
@@ -424,7 +418,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
 
     /// Returns the steps of each event that the brokers' users have seen.
     pub(crate) fn journeys(&self) -> Journeys {
-        self.brokers.as_ref().map(|brokers| brokers.users.history.journeys.clone()).unwrap_or_default()
+        self.brokers.as_ref().map(|brokers| brokers.users.history.trails.journeys.clone()).unwrap_or_default()
     }
 
     fn feed_broker(&mut self, machine: usize, after_ns: u64, input: Input) {
@@ -438,8 +432,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.record_stimulus(&stimulus);
         let is_steady = self.is_steady();
         let Some(brokers) = &mut self.brokers else { return };
-        if let Some(generated) = brokers.users.generated.as_mut().filter(|_| !is_steady) {
-            generated.model.end_steady_period();
+        if !is_steady {
+            brokers.users.model.end_steady_period();
         }
         for (machine, input) in brokers.react(self.now, stimulus, &mut draw) {
             self.record_call(machine, &input);

@@ -132,7 +132,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             replicas.filter(|status| status.role == Role::Learner && self.is_moved_by_brokers(status.group));
         let archived: u64 = targets.map(|status| status.archived.get()).sum();
         let Some(brokers) = &mut self.brokers else { return };
-        let occurred = brokers.users.history.occurred_before_healing();
+        let occurred = brokers.users.model.occurred_before_healing();
         let has_copied = std::mem::replace(&mut brokers.copied, archived) < archived;
         let has_caught_up = std::mem::replace(&mut brokers.caught_up, occurred) < occurred;
         if has_copied || has_caught_up {
@@ -148,7 +148,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         else {
             return findings;
         };
-        users.owed(&mut findings);
+        users.owed_by_placers(&mut findings);
         let disks = self.machines.iter().filter(|machine| !machine.is_destroyed).map(|machine| {
             let archives = machine.disk.durable().files().filter_map(|(file, bytes)| match file {
                 FileId::Archive { group, .. } if bytes > 0 => Some(group),

@@ -189,9 +189,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     pub(in crate::world) fn note_if_busy(&mut self, answer: &Answer) {
-        let generated = self.brokers.as_mut().and_then(|brokers| brokers.users.generated.as_mut());
-        if let Some(generated) = generated.filter(|_| matches!(answer, Answer::Busy)) {
-            generated.model.note_busy_node();
+        if let Some(brokers) = &mut self.brokers
+            && matches!(answer, Answer::Busy)
+        {
+            brokers.users.model.note_busy_node();
         }
     }
 

@@ -53,8 +53,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         let reading = machine.clock.now(self.now);
         let lead_ms = (reading.wall.as_nanos() / MILLISECOND) as i64 - wall_ms(self.now);
-        users.history.access.clock_read(lead_ms);
-        users.generated.iter_mut().for_each(|generated| generated.model.clock_read(self.now, index, lead_ms));
+        users.model.clock_read(self.now, index, lead_ms);
         let (reading, input) = if is_steady { taped_for_broker(reading, input) } else { (reading, input) };
         let effects = host.step(reading, input, &mut users.history.findings);
         users.history.rates.leads(self.now, index, host.led());
@@ -139,12 +138,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                     let findings = &mut brokers.users.history.findings;
                     handling = calm.posted(self.now, &post, findings).unwrap_or(handling);
                 } else {
-                    brokers.users.posted(
-                        (self.now, machine),
-                        &post,
-                        handling.is_processed,
-                        &handling.outcome,
-                    );
+                    brokers.users.posted(self.now, machine, &post, &handling.outcome);
                 }
                 self.tally.fate(BROKER_DELIVERIES, 1);
                 if let Some(chronicle) = &mut self.chronicle {
@@ -178,7 +172,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             Effect::Report(report) if let Some(calm) = &mut brokers.calm => {
                 calm.reported(&report, &mut brokers.users.history.findings)
             }
-            Effect::Report(report) => brokers.users.history.reported(self.now, &report),
+            Effect::Report(report) => brokers.users.reported(self.now, &report),
             Effect::Drained => {
                 if let Some(chronicle) = &mut self.chronicle {
                     chronicle.calls.drained(self.now, self.nodes[machine]);

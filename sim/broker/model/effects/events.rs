@@ -4,7 +4,8 @@ use chronon_broker::api::{BackupRecord, IfKnown, Request};
 use chronon_core::types::Nanos;
 use chronon_db::catalog::TOPIC_SCHEME;
 use chronon_db::events::{
-    Due, EventName, EventState, EventsQuery, EventsView, Expires, Forwarded, NewEvent, Published, Source,
+    Carried, Due, EventName, EventState, EventsQuery, EventsView, Expires, Forwarded, Holder, NewEvent,
+    Published, Source,
 };
 
 use super::super::intents::own_meta;
@@ -21,7 +22,9 @@ impl Effects<'_> {
         let is_caused = self.intents.charge(&place.topic, event).is_some()
             || self.is_triggered(place, event)
             || self.is_notice(place, event);
-        self.require(is_caused, || format!("partition {} has accepted {event:?}", place.id));
+        self.require_by("PublishOnce", is_caused, || {
+            format!("partition {} has accepted {event:?}", place.id)
+        });
         if self.is_triggered(place, event) {
             self.note_triggered(place, event);
         }
@@ -44,7 +47,7 @@ impl Effects<'_> {
     }
 
     pub(super) fn restored(&mut self, place: &Place, event: &NewEvent, result: &Published) {
-        self.note_verdict(place, event, result);
+        self.note_copy(place, event, result);
         let job = self.job_of(event).cloned();
         let is_record = |record: &BackupRecord| {
             let BackupRecord::Event(saved) = record else { return false };
@@ -84,9 +87,7 @@ impl Effects<'_> {
         self.require(is_caused, || format!("{source:?} has forwarded to topic {}", place.topic));
 
         for (Forwarded { grant, event }, result) in events.iter().zip(results) {
-            if !matches!(result, Some(Published::KeyMoved | Published::Refused(_))) {
-                self.ledger.forwarded.insert((origin.id, source.group.clone(), grant.seq));
-            }
+            self.note_arrival(place, (origin.id, source.group.clone(), grant.seq), result.as_ref());
             let Some(result) = result else { continue };
             self.note_verdict(place, event, result);
             let present = Window::present(logs);
@@ -105,6 +106,50 @@ impl Effects<'_> {
                 Content::Record(value) => value == event.payload.as_slice(),
             };
             self.require(is_copy, || format!("a forward of {source:?} has changed its event to {event:?}"));
+        }
+    }
+
+    /// Records the answer to a forward. With `None`, the target says that it has had the event.
+    fn note_arrival(&mut self, place: &Place, forward: (i32, String, u64), result: Option<&Published>) {
+        let is_rewound = self.ledger.is_rewound(forward.0, &forward.1);
+        let has_arrived = match result {
+            Some(Published::KeyMoved | Published::Refused(_)) => false,
+            Some(_) => true,
+            None => is_rewound,
+        };
+        if !has_arrived {
+            return;
+        }
+        let targets = self.ledger.forwarded.entry(forward.clone()).or_default();
+        if matches!(result, Some(Published::Accepted { .. })) {
+            let target = number_of(place.id);
+            self.findings.check("ForwardArrivesOnce", is_rewound || !targets.contains(&target), || {
+                format!("expected the event {forward:?} once in {}, but it has arrived again", place.topic)
+            });
+            targets.push(target);
+        }
+    }
+
+    /// Checks that compaction copies events as they were accepted.
+    pub(super) fn carried(&mut self, place: &Place, events: &[Carried]) {
+        for Carried { event, .. } in
+            events.iter().filter(|row| !matches!(row.holder, Holder::Recurring { .. }))
+        {
+            let payload = event.payload.as_slice();
+            let job = self.job_of(event).cloned();
+            let is_same = self.ledger.has_accepted(&place.topic, payload, |copy| {
+                copy.name == event.name
+                    && copy.ordering_key == event.ordering_key
+                    && copy.meta == event.meta
+                    && copy.expires == event.expires
+                    && self.ledger.options[payload].contains(&job)
+            });
+            self.findings.check("CompactionKeeps", is_same, || {
+                format!(
+                    "expected compaction to copy an event of {}, but it has written {event:?}",
+                    place.topic
+                )
+            });
         }
     }
 
@@ -135,6 +180,15 @@ impl Effects<'_> {
     }
 
     pub(super) fn note_verdict(&mut self, place: &Place, event: &NewEvent, result: &Published) {
+        if matches!(result, Published::Accepted { .. }) {
+            let content =
+                (place.topic.clone(), event.name.message_id.clone(), event.payload.as_slice().to_vec());
+            *self.ledger.originals.entry(content).or_default() += 1;
+        }
+        self.note_copy(place, event, result);
+    }
+
+    fn note_copy(&mut self, place: &Place, event: &NewEvent, result: &Published) {
         let payload = event.payload.as_slice().to_vec();
         if matches!(result, Published::Accepted { .. }) {
             let job = self.job_of(event).cloned();

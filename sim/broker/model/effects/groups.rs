@@ -6,6 +6,7 @@ use chronon_db::events::{
     DeadView, Deliveries, Disposition, EventsCommand, MemberId, Settled, Settlement, Start,
 };
 
+use super::super::super::names::is_generated;
 use super::super::logs::Place;
 use super::super::window::Window;
 use super::Effects;
@@ -64,7 +65,8 @@ impl Effects<'_> {
                     && call.settlements.contains(settlement)
             });
             let is_caused = is_asked || self.is_settled_by_broker(place, group, settlement);
-            self.require(is_caused, || {
+            let is_death = matches!(settlement.disposition, Disposition::Term { .. });
+            self.require_by(if is_death { "DeadOnRequest" } else { "EffectCaused" }, is_caused, || {
                 format!("group {group} of partition {} has taken {settlement:?}", place.id)
             });
             self.ledger.settlements.entry((place.id, member)).or_default().push(settlement.clone());
@@ -86,7 +88,7 @@ impl Effects<'_> {
                 let is_sent = endpoint.is_some_and(|endpoint| {
                     let post = (place.topic.clone(), endpoint.to_owned(), content.payload().to_vec());
                     self.ledger.posted.contains(&post)
-                        || self.ledger.forwarded.contains(&(place.id, group.to_owned(), settlement.seq))
+                        || self.ledger.forwarded.contains_key(&(place.id, group.to_owned(), settlement.seq))
                 });
                 let mut views = self.window.groups(place, group).into_iter().flatten();
                 is_sent || views.any(|view| !content.passes(&view.options.filter))
@@ -97,9 +99,11 @@ impl Effects<'_> {
     /// Returns false for an endpoint with a fixed URL. Only its limit of attempts makes dead letters, whatever the status.
     fn may_give_up(&self, place: &Place, name: &str) -> bool {
         let versions = self.window.logs.all_versions(&place.topic);
-        let mut endpoints = versions.iter().flat_map(|entry| &entry.topic.endpoints);
-        endpoints.any(|endpoint| {
-            endpoint.name == name && (endpoint.topic().is_some() || endpoint.origin().is_some())
+        let endpoints = versions.iter().flat_map(|entry| &entry.topic.endpoints);
+        endpoints.filter(|endpoint| endpoint.name == name).any(|endpoint| match endpoint.topic() {
+            // Only the generator's topics refuse a forward for good.
+            Some(target) => endpoint.attempts_max > 0 || is_generated(target),
+            None => endpoint.origin().is_some(),
         })
     }
 

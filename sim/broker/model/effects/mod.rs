@@ -1,4 +1,4 @@
-//! Requires a cause for each command that a partition executes on the generator's topics, and records
+//! Requires a cause for each command that a partition executes on the modelled topics, and records
 //! it in the ledger. The cause is a call that may still take effect, or a duty of a controller.
 
 mod events;
@@ -14,7 +14,7 @@ use chronon_db::events::{AttemptReport, EventName, EventsAnswer, EventsCommand, 
 use chronon_db::model::PartitionName;
 
 use super::super::history::Findings;
-use super::super::names::is_generated;
+use super::super::names::is_modelled;
 use super::intents::Intents;
 use super::ledger::{Act, Ledger};
 use super::logs::{Executed, Place};
@@ -23,7 +23,7 @@ use crate::oracle::decode::events::{JobFields, is_about_jobs, is_about_logs, par
 use crate::time::{MILLISECOND, WorldTime};
 pub(super) use groups::is_chosen;
 pub(super) use jobs::{is_marked, notice_key, saved_acks};
-pub(super) use schedules::{distant_instants, has_parts, instant_ms, period_of, phase_of, rule_of};
+pub(super) use schedules::{distant_instants, has_parts, instant_ms, label_ms, period_of, phase_of, rule_of};
 
 /// The check of one entry of an `events` group.
 pub(super) struct Effects<'a> {
@@ -103,6 +103,7 @@ impl Effects<'_> {
                 filters.insert(options.filter.clone());
                 return self.granted(&place, *member, granted);
             }
+            (C::Carry { events, .. }, _) => self.carried(&place, events),
             (C::Claim { member, .. }, EventsAnswer::Claimed { granted, .. }) => {
                 return self.granted(&place, *member, granted);
             }
@@ -269,9 +270,9 @@ impl Effects<'_> {
         })
     }
 
-    /// Returns the partition that this group knows by `name`, if it belongs to the generator.
+    /// Returns the partition that this group knows by `name`, if its topic is modelled.
     fn place(&self, name: &PartitionName) -> Option<Place> {
-        if !is_generated(&name.topic) {
+        if !is_modelled(&name.topic) {
             return None;
         }
         let number = self.ledger.opened.get(&(self.group, name.clone()))?;
@@ -280,7 +281,13 @@ impl Effects<'_> {
 
     #[track_caller]
     fn require(&mut self, is_caused: bool, effect: impl FnOnce() -> String) {
-        self.findings.check("EffectCaused", is_caused, || {
+        self.require_by("EffectCaused", is_caused, effect);
+    }
+
+    /// Like [`Self::require`], for an effect that has an invariant of its own.
+    #[track_caller]
+    fn require_by(&mut self, invariant: &'static str, is_caused: bool, effect: impl FnOnce() -> String) {
+        self.findings.check(invariant, is_caused, || {
             format!("expected a cause for each change, but {}, and nothing asked for that", effect())
         });
     }

@@ -10,7 +10,7 @@ use super::super::ledger::Declared;
 use super::super::logs::{Place, number_of};
 use super::super::window::Window;
 use super::Effects;
-use super::schedules::{instant_ms, period_of, phase_of};
+use super::schedules::{counted_end_ms, instant_ms, period_of, phase_of};
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 impl Effects<'_> {
@@ -66,18 +66,24 @@ impl Effects<'_> {
         events: &[NewEvent],
         planned_ms: RangeInclusive<i64>,
     ) {
-        let Some(Declared { rule, options, .. }) = self.ledger.versions(&place.topic, name).last() else {
+        let Some(version) = self.ledger.versions(&place.topic, name).last() else { return };
+        let Declared { rule, options, .. } = version;
+        // The record that points to a moved schedule gets an empty plan.
+        if self.is_idle_schedule(place, name) || options.catch_up != CatchUp::All {
+            return;
+        }
+        let from_ms = options.start_ms.max(version.counted_from_ms).unwrap_or(0).max(*planned_ms.start());
+        // A plan ends at a due time, so the next one has an instant that its jitter delays beyond that.
+        let ends = [options.end_ms, counted_end_ms(version)].into_iter().flatten();
+        let to_ms = ends.fold(planned_ms.end() - options.jitter_ms as i64, i64::min);
+        let mut instants: Box<dyn Iterator<Item = i64>> = if let Some(cron) = self.ledger.calendar(rule) {
+            Box::new(cron.instants(from_ms..=to_ms))
+        } else if let Some(period_ms) = period_of(rule) {
+            let first_ms = from_ms + (phase_of(rule, options) - from_ms).rem_euclid(period_ms);
+            Box::new((first_ms..=to_ms).step_by(period_ms as usize))
+        } else {
             return;
         };
-        // The record that points to a moved schedule gets an empty plan.
-        let is_complete = !self.is_idle_schedule(place, name)
-            && options.catch_up == CatchUp::All
-            && options.count.is_none();
-        let Some(period_ms) = period_of(rule).filter(|_| is_complete) else { return };
-        let from_ms = options.start_ms.unwrap_or(0).max(*planned_ms.start());
-        // A plan ends at a due time, so the next one has an instant that its jitter delays beyond that.
-        let to_ms = options.end_ms.unwrap_or(i64::MAX).min(planned_ms.end() - options.jitter_ms as i64);
-        let first_ms = from_ms + (phase_of(rule, options) - from_ms).rem_euclid(period_ms);
         let has_occurred = |at_ms: i64| {
             let label = jiff::Timestamp::from_millisecond(at_ms).expect("a run is within the calendar");
             let key = (number_of(place.id), format!("{name}@{label}"));
@@ -87,7 +93,7 @@ impl Effects<'_> {
                 || self.ledger.restored_ids.contains(&(place.topic.clone(), hash))
                 || events.iter().any(|event| instant_ms(&event.name) == at_ms)
         };
-        let skipped = (first_ms..=to_ms).step_by(period_ms as usize).find(|at_ms| !has_occurred(*at_ms));
+        let skipped = instants.find(|at_ms| !has_occurred(*at_ms));
         self.findings.check("CronOnce", skipped.is_none(), || {
             format!("expected the plan of schedule {name} for {planned_ms:?} to have the instant {skipped:?}, but it has {events:?}")
         });

@@ -1,6 +1,6 @@
 //! The causes of schedules and their occurrences.
 
-use chronon_broker::api::{Request, ScheduleOptions, SetSchedule, UpdateSchedule, WebhookTiming};
+use chronon_broker::api::{CatchUp, Request, ScheduleOptions, SetSchedule, UpdateSchedule, WebhookTiming};
 use chronon_core::types::CLOCK_JUMP_MAX;
 use chronon_db::events::{
     Due, EventName, EventsCommand, Expires, FieldTable, NewEvent, Published, Rule, ScheduleRole, Transfer,
@@ -9,7 +9,7 @@ use chronon_db::events::{
 use super::super::super::names::DISTANT_RULES;
 use super::super::intents::own_meta;
 use super::super::jobs::without_singleton;
-use super::super::ledger::Declared;
+use super::super::ledger::{Declared, Ledger};
 use super::super::logs::Place;
 use super::Effects;
 
@@ -76,12 +76,36 @@ impl Effects<'_> {
             self.check_occurs_once(place, event, result);
             let declared = self.ledger.versions(&place.topic, name).last().cloned();
             let is_caused = declared.as_ref().is_some_and(|declared| {
-                is_occurrence(name, declared, event)
-                    && is_in_time(declared, event)
-                    && declared.job.as_ref() == self.job_of(event)
+                is_occurrence(name, declared, event) && declared.job.as_ref() == self.job_of(event)
             });
-            self.require(is_caused, || format!("the plan for {declared:?} has {event:?}"));
+            let effect = || format!("the plan for {declared:?} has {event:?}");
+            self.require(is_caused, effect);
+            let Some(version) = &declared else { continue };
+            self.require_by("CronOnce", is_instant(version, instant_ms(&event.name), self.ledger), effect);
+            let follows_options = is_in_period(version, event) && self.follows_policy(version, event);
+            self.require_by("ScheduleOptionsHold", follows_options, effect);
         }
+    }
+
+    /// Returns false for a late occurrence that the policy for catching up leaves out.
+    fn follows_policy(&self, version: &Declared, event: &NewEvent) -> bool {
+        let options = version.options;
+        let Due::At(due_ms) = event.due else { return false };
+        let grace_ms = options.grace_ms.unwrap_or(GRACE_MS) as i64;
+        let allowed_ms = match options.catch_up {
+            CatchUp::All => return true,
+            CatchUp::Skip => grace_ms,
+            CatchUp::Latest => match period_of(&version.rule) {
+                Some(period_ms) if options.end_ms.is_none() && options.count.is_none() => {
+                    grace_ms + period_ms + options.jitter_ms as i64
+                }
+                // The last occurrence of all may be of any age.
+                _ => return true,
+            },
+        };
+        // A broker decides by the time of an entry, and its plan may commit much later.
+        let times = (self.group, due_ms - 1)..=(self.group, due_ms + allowed_ms);
+        self.ledger.entry_times.range(times).next().is_some()
     }
 
     /// Returns true if the event is an occurrence that a call may publish outside a plan.
@@ -150,6 +174,11 @@ pub(in super::super) fn phase_of(rule: &Rule, options: &ScheduleOptions) -> i64 
         Rule::Every { ms } => options.start_ms.unwrap_or(0) % *ms as i64,
         Rule::Cron { .. } => 0,
     }
+}
+
+/// Returns the last time that the count of a periodic schedule includes.
+pub(super) fn counted_end_ms(version: &Declared) -> Option<i64> {
+    Some(version.counted_from_ms? + i64::from(version.options.count?) * period_of(&version.rule)? - 1)
 }
 
 /// Returns the first instants of any other rule.
@@ -250,21 +279,22 @@ fn is_occurrence(name: &str, version: &Declared, event: &NewEvent) -> bool {
         && event.expires.is_some() == template.expires.is_some()
 }
 
-fn is_in_time(version: &Declared, event: &NewEvent) -> bool {
-    let at_ms = instant_ms(&event.name);
-    let options = version.options;
-    let period_ms = period_of(&version.rule);
-    let counted = options.count.zip(version.counted_from_ms);
-    let is_instant = match period_ms {
-        Some(period_ms) => {
-            at_ms % period_ms == phase_of(&version.rule, &options)
-                && counted.is_none_or(|(count, from_ms)| at_ms < from_ms + i64::from(count) * period_ms)
-        }
+fn is_instant(version: &Declared, at_ms: i64, ledger: &Ledger) -> bool {
+    if let Some(cron) = ledger.calendar(&version.rule) {
+        return cron.instants(at_ms..=at_ms).next().is_some();
+    }
+    match period_of(&version.rule) {
+        Some(period_ms) => at_ms % period_ms == phase_of(&version.rule, &version.options),
         None => {
             distant_instants(&version.rule).is_some_and(|first| first.contains(&at_ms) || at_ms > first[2])
         }
-    };
-    is_instant
+    }
+}
+
+fn is_in_period(version: &Declared, event: &NewEvent) -> bool {
+    let at_ms = instant_ms(&event.name);
+    let options = version.options;
+    counted_end_ms(version).is_none_or(|end_ms| at_ms <= end_ms)
         && options.start_ms.is_none_or(|start_ms| at_ms >= start_ms)
         && options.end_ms.is_none_or(|end_ms| at_ms <= end_ms)
         && matches!(event.due, Due::At(due_ms) if (at_ms..=at_ms + options.jitter_ms as i64).contains(&due_ms))
@@ -275,6 +305,9 @@ pub(in super::super) fn instant_ms(occurrence: &EventName) -> i64 {
     label_ms(label)
 }
 
-fn label_ms(label: &str) -> i64 {
+pub(in super::super) fn label_ms(label: &str) -> i64 {
     label.parse::<jiff::Timestamp>().expect("the label is an instant").as_millisecond()
 }
+
+/// The default grace period of the manual.
+const GRACE_MS: u64 = 60_000;

@@ -11,6 +11,7 @@ use chronon_db::coordinator::{CoordinatorAnswer, CoordinatorQuery, Phase, Transa
 use chronon_db::events::{EventsQuery, EventsView, Expires, NoticeSubject};
 use chronon_db::model::Feature;
 
+use super::super::super::names::is_modelled;
 use super::super::effects::{is_marked, notice_key, saved_acks};
 use super::super::logs::{Place, number_of};
 use super::super::window::Window;
@@ -34,6 +35,7 @@ impl Judge<'_> {
         }
         self.saved_transactions(call);
         self.saved_notices();
+        self.saved_contents();
         self.saved_results();
         self.saved_settings();
         if !call.topics.is_empty() {
@@ -72,6 +74,27 @@ impl Judge<'_> {
                 outline(&bytes)
             )
         });
+    }
+
+    /// Checks that each event is as its topic has accepted it, with its expiry.
+    fn saved_contents(&mut self) {
+        for record in self.call.backup_records() {
+            let BackupRecord::Event(saved) = record else { continue };
+            let is_same = self.ledger.has_accepted(&saved.topic, saved.event.payload.as_slice(), |copy| {
+                let expiry = match copy.expires {
+                    Some(Expires::At(ms)) => (Some(ms), None),
+                    Some(Expires::After(ms)) => (Some(saved.due_ms + ms as i64), Some(ms)),
+                    None => (None, None),
+                };
+                copy.name == saved.event.name
+                    && copy.ordering_key == saved.event.ordering_key
+                    && copy.meta == saved.event.meta
+                    && expiry == (saved.expires_ms, saved.ttl_ms)
+            });
+            self.findings.check("RestoreEqualsBackup", is_same || !is_modelled(&saved.topic), || {
+                format!("expected a backup to have events as they were accepted, but it has {saved:?}")
+            });
+        }
     }
 
     /// Checks that each event has the results that its partition had at some time during the call.

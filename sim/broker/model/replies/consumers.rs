@@ -9,7 +9,7 @@ use chronon_core::types::Nanos;
 use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_db::events::{
     DeadView, Delivery, Disposition, EventsAnswer, EventsCommand, EventsQuery, EventsView, GrantId,
-    GroupOptions, MemberId, Mode, Settled, Settlement, Start,
+    GroupOptions, GroupView, MemberId, Mode, Settled, Settlement, Start,
 };
 
 use super::super::effects::is_chosen;
@@ -17,6 +17,7 @@ use super::super::ledger::Act;
 use super::super::logs::Place;
 use super::super::refusals::has_options;
 use super::super::rights::matches_pattern;
+use super::super::window::Window;
 use super::Judge;
 
 impl Judge<'_> {
@@ -122,7 +123,7 @@ impl Judge<'_> {
             _ => unreachable!("only a subscription streams deliveries"),
         };
         let room = u64::from(self.call.credits_max).min(deliveries_max - self.call.delivery_count);
-        self.expect(deliveries.len() as u64 <= room, || {
+        self.expect_by("WindowHolds", deliveries.len() as u64 <= room, || {
             format!("at most {room} deliveries, not {}", deliveries.len())
         });
         deliveries.iter().for_each(|delivered| self.delivery(delivered));
@@ -130,7 +131,7 @@ impl Judge<'_> {
 
     pub(super) fn claimed(&mut self, count: u32, claimed: &Claimed) {
         let deliveries = &claimed.deliveries;
-        self.expect(deliveries.len() <= count.max(1) as usize, || {
+        self.expect_by("WindowHolds", deliveries.len() <= count.max(1) as usize, || {
             format!("no {} deliveries", deliveries.len())
         });
         deliveries.iter().for_each(|delivered| self.delivery(delivered));
@@ -172,7 +173,7 @@ impl Judge<'_> {
     }
 
     pub(super) fn logged_settlement(&mut self, partition_id: i32, member: MemberId, settlement: &Settlement) {
-        let mut logged = self.ledger.settlements.get(&(partition_id, member)).into_iter().flatten();
+        let mut logged = self.ledger.settlements.get(&(partition_id, member)).into_iter().flatten().rev();
         let is_logged = logged.any(|known| known == settlement);
         self.expect(is_logged, || format!("the log to have {settlement:?}"));
     }
@@ -228,7 +229,7 @@ impl Judge<'_> {
             };
             let seqs: Vec<u64> = reported
                 .iter()
-                .filter(|id: &&LetterId| id.partition_id == place.id)
+                .filter(|id: &&LetterId| id.partition_id == self.window.logs.shown_id(place.id))
                 .map(|id| id.seq)
                 .collect();
             let stray = seqs.iter().find(|seq| !versions.iter().any(|rows| has(rows, **seq)));
@@ -271,17 +272,25 @@ impl Judge<'_> {
         let is_asked = patterns.iter().any(|pattern| matches_pattern(pattern, &partition.topic.name))
             && [-1, partition.id].contains(&partition_id)
             && (membership.partition, &membership.group) == (partition.id, group);
-        self.expect(is_asked, || format!("no delivery for {membership:?} of topic {}", partition.topic.name));
-        self.same_content(event, partition.group, delivery.stored);
+        self.expect_by("PatternExact", is_asked, || {
+            format!("no delivery for {membership:?} of topic {}", partition.topic.name)
+        });
+        self.same_content_by("PayloadIntact", event, partition.group, delivery.stored);
 
         let Some(place) = self.place_of(partition) else { return };
         let is_granted = self.is_granted(&place, delivered);
-        self.expect(is_granted, || format!("a delivery that {membership:?} was granted, not {delivery:?}"));
-        let groups = self.window.groups(&place, group);
-        let mut filters = groups.iter().flatten().map(|view| &view.options.filter);
-        let passes = groups.contains(&None)
-            || filters.any(|filter| filter.iter().all(|pair| event.meta.contains(pair)));
-        self.expect(passes, || format!("only events that pass the group's filter, not {event:?}"));
+        self.expect_by("AckEndsDelivery", is_granted, || {
+            format!("a delivery that {membership:?} was granted, not {delivery:?}")
+        });
+        let passes_in = |window: Window<'_>| {
+            let passes = |view: &GroupView| view.options.filter.iter().all(|pair| event.meta.contains(pair));
+            window.groups(&place, group).iter().any(|view| view.as_ref().is_none_or(passes))
+        };
+        // A subscription has a long window, and the present state nearly always settles it.
+        let passes = passes_in(Window::present(self.window.logs)) || passes_in(self.window);
+        self.expect_by("FilterExact", passes, || {
+            format!("only events that pass the group's filter, not {event:?}")
+        });
     }
 
     fn is_granted(&self, place: &Place, Delivered { membership, delivery, .. }: &Delivered) -> bool {
@@ -293,7 +302,7 @@ impl Judge<'_> {
             .ledger
             .grants
             .get(&(place.id, membership.member))
-            .is_some_and(|grants| grants.iter().any(is_it))
+            .is_some_and(|grants| grants.iter().rev().any(is_it))
         {
             return true;
         }
@@ -303,10 +312,8 @@ impl Judge<'_> {
             member: membership.member,
             after: GrantId::default(),
         };
-        let views = self.window.views(place, &query);
-        views
-            .iter()
-            .any(|view| matches!(view, EventsView::Deliveries(open) if open.deliveries.iter().any(is_it)))
+        let mut views = self.window.newest_views(place, &query);
+        views.any(|view| matches!(view, EventsView::Deliveries(open) if open.deliveries.iter().any(is_it)))
     }
 
     #[track_caller]

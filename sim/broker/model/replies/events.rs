@@ -7,12 +7,14 @@ use chronon_broker::api::{
     TransactionRecord,
 };
 use chronon_core::types::GroupId;
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_db::catalog::access::Action;
 use chronon_db::events::{
-    Due, EventData, EventName, EventStatus, EventsAnswer, EventsCommand, Expires, FateReport, Published,
-    Stored,
+    AttemptOutcome, Due, EventData, EventName, EventStatus, EventsAnswer, EventsCommand, Expires, FateReport,
+    Published, Stored,
 };
 
+use super::super::super::names::VAULT;
 use super::super::intents::{own_meta, restores};
 use super::super::logs::{Content, Place, number_of};
 use super::super::refusals::is_scheduled;
@@ -34,9 +36,10 @@ impl Judge<'_> {
 
     pub(super) fn logged_verdict(&mut self, payload: &[u8], receipt: &Receipt) {
         let verdicts = self.ledger.verdicts.get(payload).map_or(&[][..], Vec::as_slice);
-        self.expect(verdicts.contains(&(receipt.partition_id, receipt.published.clone())), || {
-            format!("one of the logged verdicts {verdicts:?}, not {receipt:?}")
+        let is_logged = verdicts.iter().any(|(id, published)| {
+            self.window.logs.shown_id(*id) == receipt.partition_id && *published == receipt.published
         });
+        self.expect(is_logged, || format!("one of the logged verdicts {verdicts:?}, not {receipt:?}"));
     }
 
     pub(super) fn publish_batch(&mut self, call: &PublishBatch, results: &[Result<Receipt, Refused>]) {
@@ -186,7 +189,8 @@ impl Judge<'_> {
             return;
         }
         self.restored_or_named(call, progress);
-        if !self.call.has_rival && self.is_steady {
+        // Under faults, the generator's next call may change its topic before this one ends.
+        if !self.call.has_rival && (self.is_steady || restores(call, VAULT)) {
             self.restored_settings(call, progress);
         }
         let mut event_count = 0;
@@ -288,6 +292,16 @@ impl Judge<'_> {
 
     /// Checks that a reply has an event as the log has it, and without secrets.
     pub(super) fn same_content(&mut self, event: &EventData, group: GroupId, stored: Stored) {
+        self.same_content_by("ReplyTrue", event, group, stored);
+    }
+
+    pub(super) fn same_content_by(
+        &mut self,
+        invariant: &'static str,
+        event: &EventData,
+        group: GroupId,
+        stored: Stored,
+    ) {
         let content = self.window.logs.content(group, stored);
         let is_same = match &content {
             Some(Content::Event(logged)) => {
@@ -305,8 +319,11 @@ impl Judge<'_> {
             fields.webhook_headers.is_some()
                 || fields.webhook_terms.as_ref().is_some_and(|terms| !terms.secret.is_empty())
         });
-        self.expect(is_same && !has_secrets, || {
+        self.expect_by(invariant, is_same, || {
             format!("the event at {stored:?} of group {group}, not {event:?}")
+        });
+        self.expect_by("SecretsHidden", !has_secrets, || {
+            format!("an event without its secrets, not {event:?}")
         });
     }
 
@@ -324,7 +341,9 @@ impl Judge<'_> {
 
     fn none_stays_scheduled(&mut self, topic: &str, event: &EventName) {
         let left = self.window.lasting_events(topic, event, is_scheduled);
-        self.expect(left.is_empty(), || format!("no earlier event to stay scheduled, as {left:?} does"));
+        self.expect_by("WithdrawnStays", left.is_empty(), || {
+            format!("no earlier event to stay scheduled, as {left:?} does")
+        });
     }
 
     /// Checks the first fates of a name. Scheduled events come first.
@@ -345,7 +364,10 @@ impl Judge<'_> {
         let mut reports = reports
             .filter(|report| report.view == fate.report.view && report.attempts == fate.report.attempts);
         let is_true = reports.any(|report| self.has_statuses(&place, &report, &fate.report));
-        self.expect(is_true, || format!("a fate from the time of the call, not {:?}", fate.report));
+        self.expect_by("FateTrue", is_true, || {
+            format!("a fate from the time of the call, not {:?}", fate.report)
+        });
+        self.attempts(&place.topic, event, &fate.report);
 
         let views = self.window.partitions(&place);
         let deliveries = fate.report.view.deliveries.iter().zip(&fate.report.statuses.deliveries);
@@ -362,6 +384,25 @@ impl Judge<'_> {
                     }
             });
             self.expect(is_true, || format!("the obstacle for group {name}, not {obstacle:?}"));
+        }
+    }
+
+    /// Checks that the attempts of endpoints have the statuses that their receivers gave.
+    fn attempts(&mut self, topic: &str, event: &EventName, report: &FateReport) {
+        let groups = report.view.deliveries.iter().zip(&report.attempts);
+        let of_endpoints = groups.filter(|((name, _), _)| name.starts_with(ENDPOINT_GROUP_PREFIX));
+        for attempt in of_endpoints.flat_map(|(_, attempts)| attempts) {
+            let is_true = match attempt.status {
+                Some(status) => {
+                    let answer = (topic.to_owned(), event.message_id.clone(), attempt.number, status);
+                    self.ledger.answers.contains(&answer)
+                        && (attempt.outcome == AttemptOutcome::Succeeded) == (200..300).contains(&status)
+                }
+                None => !attempt.reason.starts_with("status "),
+            };
+            self.expect_by("AttemptsTrue", is_true, || {
+                format!("an attempt that the receiver saw, not {attempt:?}")
+            });
         }
     }
 

@@ -207,7 +207,7 @@ impl Judge<'_> {
         }
         let is_owed = |row: &&Row| has_ended && !is_cut || last_rows.get(&row.partition_id) > Some(row);
         let missing = expected.required.iter().find(is_owed);
-        self.expect(missing.is_none(), || format!("the event {missing:?}"));
+        self.expect_by("ReadsComplete", missing.is_none(), || format!("the event {missing:?}"));
     }
 
     fn apply_filter(&self, expected: &mut Expected, status: EventStatus, filter: &EventFilter) {
@@ -244,7 +244,7 @@ impl Judge<'_> {
         }
         let is_owed = |row: &&Row| next.is_empty() || listing.rows.last() > Some(row);
         let missing = expected.required.iter().filter(is_owed).find(|row| !listing.rows.contains(row));
-        self.expect(missing.is_none(), || format!("the event {missing:?}"));
+        self.expect_by("ReadsComplete", missing.is_none(), || format!("the event {missing:?}"));
         (!next.is_empty()).then_some(listing)
     }
 

@@ -271,8 +271,14 @@ impl<'a> Judge<'a> {
 
     #[track_caller]
     fn expect(&mut self, holds: bool, expectation: impl FnOnce() -> String) {
+        self.expect_by("ReplyTrue", holds, expectation);
+    }
+
+    /// Like [`Self::expect`], for a rule that has an invariant of its own.
+    #[track_caller]
+    fn expect_by(&mut self, invariant: &'static str, holds: bool, expectation: impl FnOnce() -> String) {
         let request = &self.call.request;
-        self.findings.check("ReplyTrue", holds, || {
+        self.findings.check(invariant, holds, || {
             format!(
                 "expected {}, but the call succeeded otherwise: {:.600}",
                 expectation(),

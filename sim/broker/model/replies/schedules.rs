@@ -112,6 +112,9 @@ impl Judge<'_> {
         });
         let count = i64::from(backfilled.published + backfilled.duplicates);
         let is_count = |(_, view): &(Place, RecurringView)| {
+            if let Some(cron) = self.ledger.calendar(&view.rule) {
+                return count == cron.instants(call.from_ms..=call.to_ms).count() as i64;
+            }
             let Some(ms) = period_of(&view.rule) else { return count == 0 };
             let versions = self.ledger.versions(&call.topic, &call.name).iter();
             let mut phases = versions
@@ -197,8 +200,15 @@ impl Judge<'_> {
         let next_ms = &schedule.next_ms;
         let is_next = match period_of(&schedule.rule) {
             _ if schedule.is_paused => next_ms.is_empty(),
+            _ if let Some(cron) = self.ledger.calendar(&schedule.rule) => {
+                next_ms.len() == 3
+                    && next_ms[0] > *self.wall_ms.start()
+                    && cron.instants(next_ms[0]..=next_ms[2]).eq(next_ms.iter().copied())
+            }
             Some(ms) if self.is_steady && schedule.options != ScheduleOptions::default() => {
-                self.are_next(schedule, ms)
+                let outlives_edit =
+                    next_ms.first().is_some_and(|due_ms| self.awaits_its_jitter(schedule, *due_ms));
+                self.are_next(schedule, 0, ms) || outlives_edit && self.are_next(schedule, 1, ms)
             }
             _ if schedule.options != ScheduleOptions::default() => next_ms.len() <= 3,
             Some(ms) => {
@@ -266,12 +276,30 @@ impl Judge<'_> {
         states
     }
 
-    /// Returns true if a schedule with options shows its next three due times, or all that are left.
-    fn are_next(&self, schedule: &Schedule, period_ms: i64) -> bool {
+    /// Returns true if an occurrence whose instant has passed is scheduled for this time. An edit leaves it in place.
+    fn awaits_its_jitter(&self, schedule: &Schedule, due_ms: i64) -> bool {
+        self.window.places(&schedule.topic).iter().any(|place| {
+            let mut rows =
+                self.window.scheduled(place).into_iter().flatten().filter(|row| row.due_ms == due_ms);
+            rows.any(|row| {
+                let Some(Content::Event(event)) = self.window.logs.content(place.group, row.stored) else {
+                    return false;
+                };
+                instant_of(&event.name).is_some_and(|at_ms| {
+                    at_ms <= self.latest_wall_ms && event.name == occurrence_name(&schedule.name, at_ms)
+                })
+            })
+        })
+    }
+
+    /// Returns true if a schedule with options shows its next three due times, or all that are left. The first
+    /// `earlier_count` of them belong to an earlier version.
+    fn are_next(&self, schedule: &Schedule, earlier_count: usize, period_ms: i64) -> bool {
+        let next_ms = &schedule.next_ms[earlier_count..];
         let options = schedule.options;
         let phase_ms = phase_of(&schedule.rule, &options);
         let delay_of = |due_ms: i64| (due_ms - phase_ms) % period_ms;
-        let instants = Vec::from_iter(schedule.next_ms.iter().map(|due_ms| due_ms - delay_of(*due_ms)));
+        let instants = Vec::from_iter(next_ms.iter().map(|due_ms| due_ms - delay_of(*due_ms)));
         let first_from = |ms: i64| ms + (phase_ms - ms).rem_euclid(period_ms);
         let is_shown = |counted_from_ms: Option<i64>| {
             let start_ms = counted_from_ms.or(options.start_ms).unwrap_or(0);
@@ -281,11 +309,14 @@ impl Judge<'_> {
             let earliest_ms = first_from(start_ms.max(self.wall_ms.start() - options.jitter_ms as i64));
             let latest_ms = first_from(start_ms.max(self.latest_wall_ms + 1));
             (earliest_ms..=latest_ms).step_by(period_ms as usize).any(|first_ms| {
-                (first_ms..=end_ms).step_by(period_ms as usize).take(3).eq(instants.iter().copied())
+                (first_ms..=end_ms)
+                    .step_by(period_ms as usize)
+                    .take(3 - earlier_count)
+                    .eq(instants.iter().copied())
             })
         };
         let mut versions = self.ledger.versions(&schedule.topic, &schedule.name).iter();
-        schedule.next_ms.iter().all(|due_ms| delay_of(*due_ms) <= options.jitter_ms as i64)
+        next_ms.iter().all(|due_ms| delay_of(*due_ms) <= options.jitter_ms as i64)
             && versions.any(|version| version.options == options && is_shown(version.counted_from_ms))
     }
 

@@ -56,11 +56,11 @@ impl Judge<'_> {
     }
 
     pub(super) fn alter_topic(&mut self, call: &AlterTopic, known: &KnownTopic) {
-        self.configured(known, has_limits(&known.topic.config, call));
+        self.configured("ReplyTrue", known, has_limits(&known.topic.config, call));
     }
 
     pub(super) fn pause_topic(&mut self, call: &PauseTopic, known: &KnownTopic) {
-        self.configured(known, known.topic.config.is_paused == call.pauses);
+        self.configured("TopicPauseHolds", known, known.topic.config.is_paused == call.pauses);
     }
 
     pub(super) fn delete_topic(&mut self, call: &DeleteTopic, counts: DeletedCounts) {
@@ -230,14 +230,16 @@ impl Judge<'_> {
         let place = self.window.logs.place(partition.id);
         let is_true =
             place.is_some_and(|place| place.group == partition.group && place.topic == partition.topic.name);
-        self.expect(is_true && partition.shown_id == partition.id, || {
-            format!("a partition, not {partition:?}")
-        });
+        self.expect_by(
+            "RouteStable",
+            is_true && partition.shown_id == self.window.logs.shown_id(partition.id),
+            || format!("a partition, not {partition:?}"),
+        );
         self.window.steady_place(partition.id)
     }
 
     /// Checks that the topic in a reply has the change, and that each partition has that version or a later one.
-    fn configured(&mut self, known: &KnownTopic, has_change: bool) {
+    fn configured(&mut self, invariant: &'static str, known: &KnownTopic, has_change: bool) {
         self.known_topic(known);
         self.expect(has_change, || format!("the change in {:?}", known.topic.config));
         let mut versions = self.outcome().versions(&known.name).into_iter().flatten();
@@ -245,7 +247,7 @@ impl Judge<'_> {
         self.expect_in_catalog(is_kept, || format!("the topic to keep {:?}", known.topic.config));
         for place in self.window.lasting_places(&known.name) {
             let revision = self.window.partitions(&place).pop().flatten().map(|view| view.config.revision);
-            self.expect(revision >= Some(known.topic.config.revision), || {
+            self.expect_by(invariant, revision >= Some(known.topic.config.revision), || {
                 format!("the change in partition {}", place.id)
             });
         }

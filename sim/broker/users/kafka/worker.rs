@@ -132,7 +132,8 @@ impl Worker {
         });
         EventData {
             meta: vec![(NUMBER_HEADER.to_owned(), number.to_string())],
-            ..event(number.to_string(), timestamp, &self.name)
+            payload: self.name.clone().into_bytes().into(),
+            ..event(&number.to_string(), timestamp)
         }
     }
 

@@ -11,6 +11,7 @@ use super::super::setup::{create, event};
 use crate::broker::history::event_limits::{
     CONTENT_BYTES, EventLimits, KEY_BYTES, MESSAGE_ID_BYTES, META_BYTES, RESERVED_PREFIX,
 };
+use crate::broker::names::EDGES;
 use crate::config::BrokerSetup;
 use crate::time::{MILLISECOND, WorldTime};
 
@@ -38,7 +39,7 @@ enum Limit {
 impl EdgePublisher {
     pub(in super::super) fn new(setup: &BrokerSetup) -> Self {
         let calls_at = (setup.edge_events > 0).then_some(WorldTime::ZERO);
-        Self { left: setup.edge_events, duty: Some(create(TOPIC, 1, 0)), calls_at }
+        Self { left: setup.edge_events, duty: Some(create(EDGES, 1, 0)), calls_at }
     }
 
     pub(in super::super) fn tick(&mut self, turn: &mut Turn<'_>) {
@@ -53,7 +54,7 @@ impl EdgePublisher {
             Some(request) => turn.call(Caller::EdgePublisher, request.clone()),
             None if !turn.is_healed => self.calls_at = Some(turn.now),
             None if turn.history.limits.owes_count() => {
-                turn.call(Caller::EdgePublisher, DescribeTopics { topic: Some(TOPIC.to_owned()) });
+                turn.call(Caller::EdgePublisher, DescribeTopics { topic: Some(EDGES.to_owned()) });
             }
             None => {}
         }
@@ -77,13 +78,13 @@ fn next_publish(number: u32, turn: &mut Turn<'_>) -> Option<Request> {
     let verdict = if is_large { draft.check_offline() } else { draft.check(Origin::User) };
     EventLimits::validated(&event, &verdict, &mut turn.history.findings);
     // A refused event goes on too, because the broker and the partition must not rely on a front end.
-    (!is_large).then(|| Publish { topic: TOPIC.to_owned(), event, when_full: WhenFull::Wait }.into())
+    (!is_large).then(|| Publish { topic: EDGES.to_owned(), event, when_full: WhenFull::Wait }.into())
 }
 
 /// Returns an event that exceeds `limit` by `excess` bytes.
 fn edge_event(number: u32, limit: Limit, excess: usize, turn: &mut Turn<'_>) -> EventData {
     let label = format!("edge-{number}-");
-    let mut event = event(label.clone(), turn.wall_ms, "edge");
+    let mut event = event(&label, turn.wall_ms);
     // The limits count bytes, and not characters.
     let filler = *turn.draw.pick(&["x", "\u{e9}"]);
     let text = |bytes: usize| {
@@ -113,7 +114,6 @@ fn edge_event(number: u32, limit: Limit, excess: usize, turn: &mut Turn<'_>) -> 
     event
 }
 
-const TOPIC: &str = "edges";
 /// Each has two events in turn: one at the limit, and one beyond it.
 const LIMITS: [Limit; 7] = [
     Limit::LongestId,

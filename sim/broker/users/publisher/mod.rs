@@ -11,7 +11,7 @@ use chronon_db::events::{Due, EventData, Expires};
 
 use super::super::names::{NEVER_MS, ORDERS, RED};
 use super::calls::{Caller, TIMEOUT_NS, Turn};
-use super::setup::event;
+use super::setup::{event, padded};
 use crate::config::{BrokerSetup, TimedPublish};
 use crate::time::{MILLISECOND, WorldTime};
 pub(super) use edges::EdgePublisher;
@@ -79,6 +79,11 @@ impl Publisher {
         }
     }
 
+    /// Returns a call that it has yet to repeat.
+    pub(super) fn pending(&self) -> Option<&Request> {
+        self.failed.front()
+    }
+
     /// Publishes at the next tick, to test a change that has just been confirmed.
     pub(super) fn hurry(&mut self) {
         self.next_at = WorldTime::ZERO;
@@ -102,8 +107,7 @@ impl Publisher {
     fn go_on_flooding(&mut self, turn: &mut Turn<'_>) {
         for _ in 0..self.flood.1.min(3) {
             self.flood.1 -= 1;
-            let mut event = self.next_short_event(turn.wall_ms);
-            event.payload = Blob::from(event.payload.as_slice().repeat(150));
+            let event = padded(self.next_short_event(turn.wall_ms), LARGE_BYTES);
             let publish = Publish { topic: ORDERS.to_owned(), event, when_full: WhenFull::Refuse };
             turn.call_at(self.flood.0, Caller::Publisher, publish.into(), TIMEOUT_NS);
         }
@@ -143,7 +147,7 @@ impl Publisher {
 
     fn next_short_event(&mut self, due_ms: i64) -> EventData {
         self.count += 1;
-        event(format!("e{}", self.count), due_ms, &format!("e{};", self.count))
+        event(&format!("e{}", self.count), due_ms)
     }
 
     fn next_event(&mut self, due_ms: i64, turn: &mut Turn<'_>) -> EventData {
@@ -154,18 +158,20 @@ impl Publisher {
     }
 }
 
-/// Gives an event a random ordering key and meta, and a payload that repeats `label`.
+/// Gives an event a random ordering key and meta, and a payload that begins with `label`.
 pub(super) fn with_content(event: EventData, label: &str, turn: &mut Turn<'_>) -> EventData {
-    let payload = format!("{label};").repeat(*turn.draw.pick(&[1, 1, 10, 50, 150]));
+    let bytes = *turn.draw.pick(&[0, 0, 40, 200, LARGE_BYTES]);
     let (key, value) = *turn.draw.pick(&[RED, RED, (RED.0, "blue"), ("shade", RED.1)]);
-    EventData {
+    let event = EventData {
         ordering_key: (*turn.draw.pick(&["", "", "a", "b"])).to_owned(),
         meta: vec![(key.to_owned(), value.to_owned())],
-        payload: Blob::from(payload.into_bytes()),
+        payload: Blob::from(label.as_bytes().to_vec()),
         ..event
-    }
+    };
+    padded(event, bytes)
 }
 
+const LARGE_BYTES: usize = 600;
 /// The number of events in a burst.
 const BURST: usize = 30;
 /// The number of large events that it sends to one broker to fill its budget.

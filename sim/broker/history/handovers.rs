@@ -6,7 +6,7 @@ use chronon_core::kernel::commands;
 use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, Op};
 use chronon_db::events::{Disposition, EventsCommand, Settlement};
 
-use super::super::findings::Findings;
+use super::findings::Findings;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
 #[derive(Clone, Default)]
