@@ -10,7 +10,9 @@ use chronon_core::types::Protocol;
 use clap::Args;
 
 use super::interrupt::{self, INTERRUPTED};
-use super::{print, print_record};
+use super::print;
+use super::subject::load_scenario;
+use super::verdict::print_record;
 use crate::run::{ALL_HELD, NOTHING_COMPARED, Report, Simulation};
 use crate::search::exhaust::{Crashes, Explored, Scope, explore_scope, run_with_crashes, small_run};
 use crate::search::swarm::Record;
@@ -73,7 +75,7 @@ where
 {
     let config = match &args.file {
         Some(file) => {
-            let scenario = super::load_scenario(file, simulation.kinds())?;
+            let scenario = load_scenario(file, simulation.kinds())?;
             // The scenario must pass without crashes. Its expectations do not apply to the runs
             // with crashes.
             let report = scenario.judge(simulation.run(scenario.run_config_under(args.consensus), None));

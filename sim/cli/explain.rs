@@ -3,32 +3,20 @@
 use std::sync::{Mutex, PoisonError};
 
 use chronon_core::kernel::ChrApplication;
-use clap::Args;
 
 use super::progress::Progress;
-use super::subject::SubjectArgs;
+use super::subject::Subject;
 use crate::report::explain::{Explanation, Need, NoReturn, explain_run};
 use crate::run::Simulation;
 use crate::workload::Workload;
 
-/// Arguments of `explain`.
-#[derive(Debug, Args)]
-pub(super) struct ExplainArgs {
-    #[command(flatten)]
-    what: SubjectArgs,
-    /// Number of threads [default: one per core].
-    #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
-    jobs: Option<u16>,
-}
-
 /// Prints the explanation and returns the exit status of the run.
-pub(super) fn run<A, W>(simulation: &Simulation<A, W>, args: &ExplainArgs, json: bool) -> Result<u8, String>
+pub(super) fn run<A, W>(simulation: &Simulation<A, W>, subject: &Subject, jobs: usize, json: bool) -> u8
 where
     A: ChrApplication,
     W: Workload<A>,
     Simulation<A, W>: Sync,
 {
-    let subject = args.what.find(simulation)?;
     let judge = |report| subject.judge(report);
     let progress = Progress::new("runs", None);
     progress.set_status("the original run".to_owned());
@@ -36,7 +24,7 @@ where
     let tell = |what: &'static str| {
         progress.lock().unwrap_or_else(PoisonError::into_inner).advance(format!("finished {what}"));
     };
-    let explanation = explain_run(simulation, &subject.config, &judge, super::jobs(args.jobs), &tell);
+    let explanation = explain_run(simulation, &subject.config, &judge, jobs, &tell);
     progress.into_inner().unwrap_or_else(PoisonError::into_inner).finish();
     let name = &subject.name;
     if json {
@@ -44,7 +32,7 @@ where
     } else {
         super::print::verdicts(&format!("{name}: {explanation}"));
     }
-    Ok(explanation.report.exit_code())
+    explanation.report.exit_code()
 }
 
 fn to_json(name: &str, explanation: &Explanation) -> serde_json::Value {

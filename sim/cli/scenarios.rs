@@ -9,7 +9,8 @@ use chronon_core::types::Protocol;
 use chronon_testbed::search::swarm::Junit;
 use clap::Args;
 
-use super::print_record;
+use super::subject::load_scenario;
+use super::verdict::print_record;
 use crate::run::{ALL_HELD, Simulation, gravest};
 use crate::scenario::{self, Scenario};
 use crate::search::in_order::in_order;
@@ -55,7 +56,7 @@ where
         files.extend(listing?);
     }
     // Load all files before the first run, so that a mistake in the last one is reported at once.
-    let load = |file| super::load_scenario(file, simulation.kinds());
+    let load = |file| load_scenario(file, simulation.kinds());
     let scenarios = files.iter().map(|file| load(file)).collect::<Result<Vec<_>, _>>()?;
     let mut runs = Vec::new();
     for (index, scenario) in scenarios.iter().enumerate() {

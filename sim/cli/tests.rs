@@ -3,10 +3,14 @@
 use std::ffi::OsString;
 use std::path::Path;
 
+use chronon_testbed::commands::{Selection, System};
 use clap::Parser;
 use clap::error::ErrorKind;
 
-use super::{Cli, Command, CustomCli, PROGRAM, SharedCommand, definition, man, standard, try_parse};
+use super::subject::Subject;
+use super::{
+    Cli, Cluster, CustomCli, PROGRAM, RunCommand, SharedCommand, definition, man, standard, try_parse,
+};
 use crate::scenario::Scenario;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 
@@ -20,13 +24,12 @@ fn refused(arguments: &[&str]) -> String {
 
 #[test]
 fn wrong_arguments_are_named_with_what_is_allowed() {
-    let cases: [(&[&str], &str); 14] = [
+    let cases: [(&[&str], &str); 13] = [
         (&["swarm", "--consensus", "paxos"], "use vsr or raft"),
         (&["swarm", "--start", "0xzz"], "`0xzz` is not a seed"),
         (&["swarm", "--for", "10"], "`10` is not a span"),
         (&["swarm", "--shard", "3/2"], "`3/2` is not a shard"),
         (&["swarm", "--jobs", "0"], "1..=1024"),
-        (&["swarm", "--seeds", "5", "--for", "1s"], "cannot be used with"),
         (&["swarm", "--seeds", "0"], "0 is not in 1.."),
         (&["swarm", "--resume"], "--out <DIR>"),
         (&["merge"], "<DIR>..."),
@@ -42,42 +45,31 @@ fn wrong_arguments_are_named_with_what_is_allowed() {
     }
 }
 
-#[test]
-fn a_swarm_needs_no_arguments() {
-    let cli = Cli::try_parse_from(["chronon-sim", "swarm"]).expect("a swarm");
-    let Command::SharedCommand(SharedCommand::Swarm(args)) = cli.command else { panic!("a swarm") };
-    assert_eq!((args.options.start, args.options.seeds, args.options.time), (None, None, None));
+/// Selects the run of a `replay` command.
+fn selection(line: &str) -> Result<Selection<impl System<Run = Subject> + use<>>, String> {
+    let (cli, _) = parsed::<CustomCli>(line).expect(line);
+    let SharedCommand::Runs(command) = cli.command else { panic!("a shared command") };
+    let RunCommand::Replay { what, .. } = *command else { panic!("a replay") };
+    what.select(Cluster { simulation: standard::simulation(), json: false })
 }
 
 #[test]
 fn an_output_file_cannot_be_an_input_or_another_output() {
     let folder = tempfile::tempdir().expect("a folder");
-    let [read, page] = ["a.toml", "a.html"].map(|name| folder.path().join(name));
-    std::fs::write(&read, "").expect("a file");
-    let other_name = folder.path().join(".").join("a.toml");
-    let cli = Cli::try_parse_from(["chronon-sim".as_ref(), "replay".as_ref(), read.as_os_str()]);
-    let Command::SharedCommand(SharedCommand::Replay { what, .. }) = cli.expect("a replay").command else {
-        panic!("a replay")
-    };
-    let refused = |save, html| what.check_distinct_files(&[("--save", save), ("--html", html)]).unwrap_err();
-    assert!(
-        refused(Some(other_name.as_path()), None).contains("this is the input file; choose another file")
-    );
-    assert!(refused(None, Some(read.as_path())).starts_with("--html "));
-    assert!(refused(Some(page.as_path()), Some(page.as_path())).contains("--save writes to the same file"));
-    assert_eq!(what.check_distinct_files(&[("--save", None), ("--html", Some(&page))]), Ok(()));
+    let read = crash_scenario(folder.path(), "a.toml", "");
+    let [other_name, page] =
+        ["./a.toml", "a.html"].map(|name| folder.path().join(name).display().to_string());
+    let refused = |flags: String| status_of(&format!("replay {read} {flags}")).unwrap_err();
+    assert!(refused(format!("--save {other_name}")).contains("this is the input file; choose another file"));
+    assert!(refused(format!("--html {read}")).starts_with("--html "));
+    assert!(refused(format!("--save {page} --html {page}")).contains("--save writes to the same file"));
+    assert!(refused(format!("--html {page}/below.html")).starts_with("--html "));
+    assert!(!Path::new(&page).exists());
 }
 
 #[test]
 fn replay_takes_a_seed_or_a_file_and_says_what_it_could_not_read() {
-    let simulation = standard::simulation();
-    let replayed = |what| {
-        let cli = Cli::try_parse_from(["chronon-sim", "replay", what]).expect("a replay");
-        let Command::SharedCommand(SharedCommand::Replay { what, .. }) = cli.command else {
-            panic!("a replay")
-        };
-        what.find(&simulation)
-    };
+    let replayed = |what| selection(&format!("chronon-sim replay {what}")).map(|selection| selection.run);
     assert_eq!(replayed("0x11").expect("a seed").config.seed, 17);
     let error = replayed("17x").expect_err("no seed and no file");
     assert!(error.contains("`17x` is not a seed") && error.contains("no such file"), "{error}");
@@ -201,15 +193,7 @@ fn the_replay_command_of_a_swarm_with_a_profile_repeats_its_run() {
     let [record] = &past.records[..] else { panic!("one run") };
     assert!(record.replay.ends_with(" --trace --profile cron"), "{}", record.replay);
 
-    #[derive(clap::Parser)]
-    struct Replay {
-        #[command(flatten)]
-        subject: super::subject::SubjectArgs,
-        #[arg(long, group = "ways")]
-        trace: bool,
-    }
-    let replay = Replay::try_parse_from(record.replay.split(' ').skip(1)).expect("a replay");
-    let subject = replay.subject.find(&simulation).expect("a seed");
+    let subject = selection(&record.replay).expect("a seed").run;
     assert_eq!(simulation.run(subject.config, None).hash.to_string(), record.trace);
 }
 
@@ -277,9 +261,7 @@ fn a_swarm_runs_a_scenario_under_each_seed_and_its_replay_commands_repeat_the_ru
     assert_eq!(records.iter().map(|record| record.seed).collect::<Vec<_>>(), [7, 8]);
     assert_ne!(records[0].trace, records[1].trace);
     for record in records {
-        let (cli, _) = parsed::<CustomCli>(&record.replay).expect(&record.replay);
-        let SharedCommand::Replay { what, .. } = cli.command else { panic!("a replay") };
-        let setup = what.find(&simulation).expect("a scenario").config;
+        let setup = selection(&record.replay).expect("a scenario").run.config;
         assert_eq!(simulation.run(setup, None).hash.to_string(), record.trace);
     }
     std::fs::write(&file, scenario).expect("a file");
@@ -290,7 +272,7 @@ fn a_swarm_runs_a_scenario_under_each_seed_and_its_replay_commands_repeat_the_ru
     // Equal seeds of different scenarios are different runs.
     assert_eq!(run(format!("swarm '{file}' --start 7 --seeds 2 --out {other}")), Ok(0));
     let merged = crate::search::swarm::merge(&[out, other]).expect("two swarms");
-    assert_eq!((merged.summary.runs(), merged.exit_code()), (4, 14));
+    assert_eq!((merged.merge.verdicts.runs(), merged.merge.verdicts.exit_code()), (4, 14));
     assert!(
         run("replay 5 --seed 6".to_owned()).is_err_and(|error| error.contains("only applies to a scenario"))
     );
@@ -367,25 +349,14 @@ fn a_fork_at_a_time_starts_at_the_last_step_before_it() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = crash_scenario(folder.path(), "a.toml", "");
     let simulation = standard::simulation();
-    let (cli, _) = parsed::<CustomCli>(&format!("chronon-sim replay {file} --fork-at 200ms --forks 2"))
-        .expect("a replay");
-    let SharedCommand::Replay { what, .. } = cli.command else { panic!("a replay") };
-    let subject = what.find(&simulation).expect("a scenario");
-    let mut world = simulation.new_world(subject.config, false).expect("a world");
+    let subject =
+        selection(&format!("chronon-sim replay {file} --fork-at 200ms --forks 2")).expect("a scenario");
+    let mut world = simulation.new_world(subject.run.config, false).expect("a world");
     world.run_until(WorldTime::from_nanos(200 * MILLISECOND));
     assert_eq!(subject.fork_step, Some(world.steps()));
     assert_eq!(status_of(&format!("replay {file} --fork-at 200ms --forks 2 --jobs 1")), Ok(0));
     let late = status_of(&format!("replay {file} --fork-at 1h --forks 2"));
     assert!(late.is_err_and(|error| error.contains("choose an earlier time")));
-}
-
-#[test]
-fn a_verdict_counts_the_traffic_that_brokers_had() {
-    let mut tally = super::Tally::default();
-    assert_eq!(super::traffic_text(&tally), "");
-    tally.fate(super::BROKER_PUBLISHES, 1);
-    tally.fate(super::BROKER_DELIVERIES, 2);
-    assert_eq!(super::traffic_text(&tally), ", 1 publish, 2 deliveries");
 }
 
 const REPLAYER: super::Replayer<'_, standard::Standard> =

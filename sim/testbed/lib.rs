@@ -30,7 +30,8 @@ pub mod agenda;
 #[doc(hidden)]
 pub mod check;
 pub mod checker;
-mod commands;
+#[doc(hidden)]
+pub mod commands;
 #[doc(hidden)]
 pub mod dialect;
 pub mod env;

@@ -1,8 +1,9 @@
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use chronon_core::types::{GroupId, MembershipChange};
 
-use super::{Effort, Goal, Runner, Shrunk, Size, search};
+use super::{Goal, Runner, ShrinkLimits, Smallest, search};
 use crate::config::Setup;
 use crate::faults::changes::{Change, Wanted};
 use crate::faults::plan::kind::FaultKind;
@@ -11,40 +12,36 @@ use crate::run::{Cause, Report};
 use crate::scenario::text_of_run;
 use crate::time::WorldTime;
 
-const EFFORT: Effort = Effort { jobs: 2, time: None };
+fn limits(jobs: usize, stop: &AtomicBool) -> ShrinkLimits<'_> {
+    ShrinkLimits { jobs, time: Duration::MAX, stop }
+}
 
-fn shrunk(effort: Effort, stop: bool) -> (Cause, Shrunk, Vec<usize>) {
+fn shrunk(jobs: usize, stop: bool) -> (Cause, Smallest, Vec<usize>) {
     let (simulation, config) = failing();
     let first = simulation.run(config.clone(), None);
     let cause = first.cause.expect("the buggy application fails");
     let mut sizes = Vec::new();
-    let tell = &mut |standing: super::Standing| sizes.push(standing.size.faults);
+    let tell = &mut |config: &Setup, _| sizes.push(config.plan.len());
     let stop = AtomicBool::new(stop);
-    let shrunk = simulation.shrink_run(
-        config,
-        (cause.clone(), first.simulated),
-        Goal::OWN_FAILURE,
-        effort,
-        &stop,
-        tell,
-    );
+    let failure = (cause.clone(), first.simulated);
+    let shrunk = simulation.shrink_run(config, failure, Goal::OWN_FAILURE, limits(jobs, &stop), tell);
     (cause, shrunk, sizes)
 }
 
 #[test]
 fn shrinking_removes_irrelevant_parts_and_keeps_the_failure() {
-    let (cause, shrunk, sizes) = shrunk(EFFORT, false);
-    assert!(shrunk.finished && shrunk.cause.is_like(&cause), "{}", shrunk.cause);
-    let config = &shrunk.config;
+    let (cause, shrunk, sizes) = shrunk(2, false);
+    assert!(shrunk.finished && shrunk.failure.0.is_like(&cause), "{}", shrunk.failure.0);
+    let config = &shrunk.plan;
     assert_eq!((config.plan.len(), config.forks.len()), (1, 0), "{:?}", config.plan);
     assert!(matches!(config.plan[0].what, FaultKind::Crash { .. }), "{:?}", config.plan);
-    let Size { nodes, groups, clients, .. } = Size::of_run(config);
+    let [nodes, groups, clients] = [config.nodes.len(), config.groups.len(), config.client_ids().len()];
     assert!(nodes < 4 && (groups, clients) == (1, 1), "{nodes} nodes, {groups} groups, {clients} clients");
     assert_eq!((config.net.loss_ppm, config.clients.repeat_ppm), (0, 0));
     assert!(sizes.is_sorted_by(|before, after| before >= after), "{sizes:?}");
     // The shrunk run reproduces the same failure at the same time.
     let again = failing().0.run(config.clone(), None);
-    assert_eq!((again.cause, again.simulated), (Some(shrunk.cause.clone()), shrunk.at));
+    assert_eq!((again.cause, again.simulated), (Some(shrunk.failure.0.clone()), shrunk.failure.1));
     let text = text_of_run("shrunk", config);
     assert!(text.lines().count() < 35, "the shrunk scenario is short:\n{text}");
 }
@@ -66,9 +63,9 @@ fn runs_with_impossible_membership_changes_are_not_tried() {
     let first = (failed.cause.clone().expect("the buggy application fails"), failed.simulated);
     let new_runner = || -> Runner<'_> { Box::new(|config, _| run(config)) };
     let stop = AtomicBool::new(false);
-    let shrunk = search(&new_runner, config, first, Goal::OWN_FAILURE, EFFORT, &stop, &mut |_| {});
-    assert_eq!(shrunk.config.groups[0].voters.len(), 2);
-    assert!(shrunk.config.changes[0].at.as_nanos() < shrunk.config.faults_ns);
+    let shrunk = search(&new_runner, config, first, Goal::OWN_FAILURE, limits(2, &stop), &mut |_, _| {});
+    assert_eq!(shrunk.plan.groups[0].voters.len(), 2);
+    assert!(shrunk.plan.changes[0].at.as_nanos() < shrunk.plan.faults_ns);
 }
 
 #[test]
@@ -86,17 +83,17 @@ fn a_group_is_removed_with_its_only_voter() {
 
 #[test]
 fn the_number_of_threads_does_not_change_the_result() {
-    let (_, one, _) = shrunk(Effort { jobs: 1, ..EFFORT }, false);
-    let (_, three, _) = shrunk(Effort { jobs: 3, ..EFFORT }, false);
-    assert_eq!(one.config, three.config);
+    let (_, one, _) = shrunk(1, false);
+    let (_, three, _) = shrunk(3, false);
+    assert_eq!(one.plan, three.plan);
 }
 
 #[test]
 fn an_interrupted_shrink_returns_the_smallest_run_so_far() {
-    let (cause, shrunk, _) = shrunk(EFFORT, true);
+    let (cause, shrunk, _) = shrunk(2, true);
     assert!(!shrunk.finished && shrunk.tried == 0);
-    assert_eq!(shrunk.config, failing().1);
-    assert_eq!(shrunk.cause, cause);
+    assert_eq!(shrunk.plan, failing().1);
+    assert_eq!(shrunk.failure.0, cause);
 }
 
 #[test]

@@ -17,7 +17,7 @@ use crate::workload::Workload;
 use crate::world::World;
 
 /// The forking state that all threads of a swarm share.
-pub(super) struct Forking {
+pub(crate) struct Forking {
     percent: u64,
     so_far: Mutex<SoFar>,
 }
@@ -32,13 +32,13 @@ struct SoFar {
 
 impl Forking {
     /// Creates the state for forks that take `percent` of all steps.
-    pub(super) fn new(percent: u8) -> Self {
+    pub(crate) fn new(percent: u8) -> Self {
         Self { percent: u64::from(percent), so_far: Mutex::default() }
     }
 
     /// Runs a seed and, while there is credit, forks of its rarest moment. Returns the report of
     /// the first failing fork, or else of the run itself.
-    pub(super) fn run<A, W>(&self, simulation: &Simulation<A, W>, seed: u64) -> Report
+    pub(crate) fn run<A, W>(&self, simulation: &Simulation<A, W>, seed: u64) -> Report
     where
         A: ChrApplication,
         W: Workload<A>,

@@ -1,14 +1,12 @@
 //! Tests of interrupted, resumed, sharded and merged swarms.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::{Header, Known, Merged, News, Record, Seeds, Summary, SwarmPlan, merge, open, read, swarm};
-use crate::run::Report;
+use chronon_testbed::commands::{Known, Merged, News};
+
+use super::{Header, Record, Summary, merge, open, read};
 use crate::search::results_file::ResultsError;
-use crate::standard::simulation;
 use crate::units::Shard;
 use chronon_core::types::{Mark, Marks, Protocol, RaftMark};
 
@@ -46,43 +44,6 @@ fn summary(records: &[Record]) -> Summary {
         summary.add(record);
     }
     summary
-}
-
-#[test]
-fn a_swarm_runs_its_seeds_and_not_those_that_are_done() {
-    let seeds = Seeds::new(1, Some(6), None).expect("seeds");
-    let plan = SwarmPlan {
-        seeds,
-        done: BTreeSet::from([2, 3, 99]),
-        time: None,
-        jobs: 2,
-        check_determinism: false,
-        fork_share: 0,
-    };
-    assert_eq!(plan.total(), Some(4));
-    let mut ran = BTreeSet::new();
-    swarm(&simulation(), &plan, &AtomicBool::new(false), |report| assert!(ran.insert(report.seed)));
-    assert_eq!(ran, BTreeSet::from([1, 4, 5, 6]));
-}
-
-#[test]
-fn an_interrupted_swarm_reports_every_finished_run() {
-    let seeds = Seeds::new(1, None, None).expect("seeds");
-    let plan = SwarmPlan {
-        seeds,
-        done: BTreeSet::new(),
-        time: None,
-        jobs: 2,
-        check_determinism: false,
-        fork_share: 0,
-    };
-    let stop = AtomicBool::new(false);
-    let mut told: Vec<u64> = Vec::new();
-    swarm(&simulation(), &plan, &stop, |report: &Report| {
-        told.push(report.seed);
-        stop.store(true, Ordering::Relaxed);
-    });
-    assert!((1..=6).contains(&told.len()), "{told:?}");
 }
 
 #[test]
@@ -162,22 +123,27 @@ fn shards_put_together_are_the_swarm() {
         })
         .collect();
     let merged = merge(&shards).expect("shards");
-    assert_eq!(merged.summary.to_json(), merge(&[whole]).expect("one").summary.to_json());
-    assert_eq!(merged.summary.to_json(), summary(&all).to_json());
+    assert_eq!(merged.json, merge(&[whole]).expect("one").json);
+    assert_eq!(merged.json, summary(&all).to_json());
     assert_eq!((spans(&merged)), ["1-9", "none", "none"]);
-    assert_eq!(merged.summary.exit_code(), 10);
-    let text = merge(&shards[..2]).expect("two of three").to_string();
+    assert_eq!(merged.merge.verdicts.exit_code(), 10);
+    let text = text_of(&merge(&shards[..2]).expect("two of three"));
     assert!(text.contains("seeds covered: 6 (1, 3-4, 6-7, 9)\ngaps: 3 (2, 5, 8)\n"), "{text}");
     assert!(text.contains("shards without results: 3/3"), "{text}");
     // Every run passed, but two of the three shards are missing.
     let part = merge(&shards[..1]).expect("one of three");
-    assert_eq!((part.summary.exit_code(), part.exit_code()), (14, 14));
-    assert_eq!(part.summary.to_json()["exit"], 14);
-    assert!(part.to_string().ends_with(": INCOMPLETE, shards without results: 2/3, 3/3"), "{part}");
+    assert_eq!(part.merge.verdicts.exit_code(), 14);
+    assert_eq!(part.json["exit"], 14);
+    assert!(part.details.ends_with(": INCOMPLETE, shards without results: 2/3, 3/3"), "{part:?}");
+}
+
+fn text_of(merged: &Merged) -> String {
+    format!("{}{}", merged.merge.coverage, merged.details)
 }
 
 fn spans(merged: &Merged) -> [String; 3] {
-    [&merged.covered, &merged.gaps, &merged.overlaps].map(ToString::to_string)
+    [&merged.merge.coverage.covered, &merged.merge.coverage.gaps, &merged.merge.coverage.overlaps]
+        .map(ToString::to_string)
 }
 
 #[test]
@@ -189,18 +155,22 @@ fn a_seed_with_two_results_counts_once_and_fails_when_they_differ() {
     write(&other, &header(None, None), &[record(3, "cc", None), record(7, "dd", None)]);
     let merged = merge(&[&one, &same]).expect("results");
     assert_eq!(spans(&merged), ["1, 3", "2", "3"]);
-    assert_eq!((merged.summary.runs(), merged.summary.exit_code()), (2, 14));
+    assert_eq!((merged.merge.verdicts.runs(), merged.merge.verdicts.exit_code()), (2, 14));
     let merged = merge(&[&one, &other]).expect("results");
     assert_eq!(spans(&merged), ["1, 3, 7", "2, 4-6", "3"]);
-    assert_eq!((merged.summary.runs(), merged.summary.exit_code()), (3, 13));
+    assert_eq!((merged.merge.verdicts.runs(), merged.merge.verdicts.exit_code()), (3, 13));
     let closer = dir.path().join("closer");
     write(&closer, &header(Some(3), None), &[record(3, "bb", Some("a.rs:1"))]);
     for both in [[&same, &closer], [&closer, &same]] {
         let merged = merge(&both).expect("results");
-        assert_eq!((merged.summary.runs(), merged.summary.exit_code()), (1, 10), "one of the two failed");
+        assert_eq!(
+            (merged.merge.verdicts.runs(), merged.merge.verdicts.exit_code()),
+            (1, 10),
+            "one of the two failed"
+        );
     }
     let merged = merge(&[&one, &other]).expect("results");
-    let text = merged.to_string();
+    let text = text_of(&merged);
     assert!(
         text.contains("seed 3 has trace bb in") && text.contains("replay 3 --check-determinism"),
         "{text}"
@@ -258,7 +228,7 @@ fn only_new_failures_and_unreached_marks_fail_a_comparison_with_known_ones() {
     let known = dir.path().join("known.toml");
     fs::write(&known, "[[failure]]\nkind = \"StateSafety\"\nsite = \"a.rs\"\nwhy = \"slow disks\"\n")
         .expect("a file");
-    let known = Known::load(&known).expect("a list");
+    let known = Known::load(&known, &[]).expect("a list");
     let mut held = record(1, "aa", None);
     Mark::ALL.iter().for_each(|mark| held.marks.hit(*mark));
     RaftMark::ALL.iter().for_each(|mark| held.marks.hit_raft(*mark));
@@ -271,7 +241,7 @@ fn only_new_failures_and_unreached_marks_fail_a_comparison_with_known_ones() {
 
     let old = results("old", &[held.clone(), record(2, "aa", Some("a.rs:7"))]);
     let news = News::new(&old, &known);
-    assert_eq!((news.exit_code(), old.summary.exit_code()), (0, 10));
+    assert_eq!((news.exit_code(), old.merge.verdicts.exit_code()), (0, 10));
     assert!(news.to_string().contains("known: StateSafety at a.rs:7, seeds 2: slow disks\n"), "{news}");
     assert!(news.markdown().starts_with("## Swarm: nothing new\n"), "{}", news.markdown());
 
@@ -300,7 +270,11 @@ fn merge_skips_the_lost_and_found_of_a_volume_and_no_other_directory() {
     assert!(matches!(merge(&[&lost]), Err(ResultsError::Missing { .. })), "a fresh volume has no results");
 
     write(&lost, &header(Some(2), None), &[record(2, "b", None)]);
-    assert_eq!(merge(&[&shard, &lost]).expect("results").covered.count(), 2, "results are never skipped");
+    assert_eq!(
+        merge(&[&shard, &lost]).expect("results").merge.coverage.covered.count(),
+        2,
+        "results are never skipped"
+    );
 }
 
 #[test]
@@ -332,15 +306,19 @@ fn results_of_another_swarm_fill_neither_a_shard_nor_a_gap() {
         let mut other = second.clone();
         change(&mut other);
         let merged = merge(&[&first, &results(place.to_string(), &other, &[3])]).expect("results");
-        assert_eq!(merged.exit_code(), 14, "{merged}");
+        assert_eq!(merged.merge.verdicts.exit_code(), 14, "{merged:?}");
         assert!(
-            merged.to_string().contains("without results: 2/2 of random clusters with --start 1; 1/2 of"),
-            "{merged}"
+            text_of(&merged).contains("without results: 2/2 of random clusters with --start 1; 1/2 of"),
+            "{merged:?}"
         );
     }
     second.check_determinism = true;
     assert_eq!(
-        merge(&[&first, &results("second".to_owned(), &second, &[1, 3])]).expect("results").exit_code(),
+        merge(&[&first, &results("second".to_owned(), &second, &[1, 3])])
+            .expect("results")
+            .merge
+            .verdicts
+            .exit_code(),
         0
     );
 
@@ -348,7 +326,10 @@ fn results_of_another_swarm_fill_neither_a_shard_nor_a_gap() {
     let unfinished = results("unfinished".to_owned(), &whole, &[1]);
     whole.consensus = Some(Protocol::Raft);
     let merged = merge(&[unfinished, results("raft".to_owned(), &whole, &[1, 2])]).expect("results");
-    assert_eq!((merged.gaps.to_string(), merged.exit_code()), ("2".to_owned(), 14));
+    assert_eq!(
+        (merged.merge.coverage.gaps.to_string(), merged.merge.verdicts.exit_code()),
+        ("2".to_owned(), 14)
+    );
 }
 
 #[test]

@@ -17,7 +17,7 @@ pub(crate) struct Explanation<R> {
 }
 
 impl<R> Explanation<R> {
-    pub(crate) fn of<G: Guest<Report = R>>(guest: &G, plan: &G::Plan) -> Self {
+    pub(crate) fn of<G: Guest<Report = R>>(guest: &G, plan: &G::Plan, jobs: usize) -> Self {
         let report = guest.run(plan, RunOptions { is_detailed: true, twice: false });
         let sections = guest.sections(plan, &report);
         // Removals prove nothing about a run that does not repeat.
@@ -29,7 +29,7 @@ impl<R> Explanation<R> {
         let mut parts = guest.parts(plan, &failure);
         let untried = parts.len().saturating_sub(PARTS_MAX);
         parts.truncate(PARTS_MAX);
-        let others = remove_each(guest, plan, &parts, 1);
+        let others = remove_each(guest, plan, &parts, jobs);
         let needed = others.into_iter().map(|other| !other.is_some_and(|other| G::is_like(&other, &failure)));
         let names = parts.iter().map(|part| chronon_text::escape_line(&part.what).into_owned());
         Self { report, sections, parts: names.zip(needed).collect(), untried }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
+use super::system::{FailureText, Size};
 use crate::exit::{INVARIANT_BROKE, NO_PROGRESS, STOPPED};
 use crate::search::needs::Part;
 use crate::search::shrink::Subject;
-use crate::units::plural;
 
 /// A kind of guest. An implementation gets `swarm`, `replay`, `shrink`, `explain` and `merge`.
 pub(crate) trait Guest: Subject + Clone + Send + 'static {
@@ -82,25 +82,6 @@ pub(crate) struct RunOptions {
     pub(crate) twice: bool,
 }
 
-/// The size of a plan.
-pub(crate) struct Size {
-    /// Each count has a singular noun, such as `fault`.
-    pub(crate) counts: Vec<(usize, &'static str)>,
-    /// The options that are on.
-    pub(crate) options: Vec<String>,
-}
-
-impl std::fmt::Display for Size {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let counts: Vec<String> = self.counts.iter().map(|(count, noun)| plural(count, noun)).collect();
-        f.write_str(&counts.join(", "))?;
-        if !self.options.is_empty() {
-            write!(f, ", with {}", self.options.join(", "))?;
-        }
-        Ok(())
-    }
-}
-
 /// The figures of a run, whether it passed or failed.
 #[derive(Default)]
 pub(crate) struct Verdict {
@@ -119,21 +100,6 @@ pub(crate) struct Strikes {
     pub(crate) count: usize,
     /// Describes each fault that never struck.
     pub(crate) missed: Vec<String>,
-}
-
-/// A failure in words. Failures with equal `exit`, `kind` and `site` count as one bug.
-pub(crate) struct FailureText {
-    pub(crate) exit: u8,
-    pub(crate) kind: &'static str,
-    pub(crate) site: String,
-    /// The observation alone.
-    pub(crate) what: String,
-    /// One line with the moment, the kind and the observation.
-    pub(crate) headline: String,
-    /// The statement of the violated invariant.
-    pub(crate) promise: Option<&'static str>,
-    /// Further lines, each indented and with its newline.
-    pub(crate) details: String,
 }
 
 /// A part of an explanation. One without lines is not printed.

@@ -17,7 +17,7 @@ use crate::units::plural;
 pub(super) struct Summary {
     pub(super) verdicts: Verdicts,
     first: Option<Record>,
-    steps: u64,
+    pub(super) steps: u64,
     /// The sums of [`Guest::TOTALS`].
     totals: BTreeMap<&'static str, u64>,
     /// Number of runs that reached each mark.
@@ -58,9 +58,14 @@ impl Summary {
     }
 
     pub(super) fn print<G: Guest>(&self, session: &Session<G>, exit: u8, wall: Option<Duration>) {
-        if !session.json {
-            return print::verdicts(&self.text(session, exit, wall));
+        if session.json {
+            println!("{}", self.to_json(session, exit, wall));
+        } else {
+            print::verdicts(&self.text(session, exit, wall));
         }
+    }
+
+    pub(super) fn to_json<G: Guest>(&self, session: &Session<G>, exit: u8, wall: Option<Duration>) -> Value {
         let failures = self.verdicts.causes().into_iter().map(|(key, failures)| {
             let (seed, failed) = failures.lowest();
             json!({
@@ -89,7 +94,7 @@ impl Summary {
         for (name, total) in self.totals::<G>() {
             line[name] = total.into();
         }
-        println!("{line}");
+        line
     }
 
     /// Returns the verdict of the lowest seed of each cause, the marks, and a line of totals.

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use clap::Parser;
 
-use crate::commands::{self, Session};
+use crate::commands::{GuestCommand, Session};
 use crate::exit::ALL_HELD;
 use crate::process::Testbed;
 use crate::units::quoted;
@@ -51,7 +51,7 @@ pub struct ExecArgs {
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     #[command(flatten)]
-    Shared(Box<commands::Command>),
+    Shared(Box<GuestCommand>),
     /// Write a library for the stepped mode, and an example node with a bug.
     Init(libraries::InitArgs),
     #[command(hide = true)]
@@ -62,7 +62,7 @@ enum Command {
 #[derive(Parser)]
 struct Implied {
     #[command(subcommand)]
-    command: commands::Command,
+    command: GuestCommand,
 }
 
 /// Runs the command, and returns its exit status. `name` is the command that starts this executable,
@@ -83,7 +83,7 @@ pub fn run(args: &ExecArgs, name: &str, json: bool) -> Result<u8, String> {
         Some(Command::Supervise(supervise)) => {
             supervisor::run(supervise, &args.program).map(|()| ALL_HELD).map_err(|error| error.to_string())
         }
-        Some(Command::Shared(command)) if matches!(**command, commands::Command::Merge(_)) => {
+        Some(Command::Shared(command)) if matches!(**command, GuestCommand::Merge(_)) => {
             if describes_program {
                 return Err("`merge` only reads results; remove the program and its options".to_owned());
             }
@@ -95,15 +95,10 @@ pub fn run(args: &ExecArgs, name: &str, json: bool) -> Result<u8, String> {
     }
 }
 
-fn simulate(
-    args: &ExecArgs,
-    command: Option<&commands::Command>,
-    name: &str,
-    json: bool,
-) -> Result<u8, String> {
+fn simulate(args: &ExecArgs, command: Option<&GuestCommand>, name: &str, json: bool) -> Result<u8, String> {
     let (testbed, mode) = args.options.testbed(&args.program)?;
     // This is no error, because `shrink` prints a command with the flags that it was given.
-    if command.is_some_and(commands::Command::reads_file) {
+    if command.is_some_and(GuestCommand::reads_file) {
         for (flag, _) in args.options.flags_of_seeds().iter().filter(|(_, value)| value.is_some()) {
             if *flag == "length" {
                 eprintln!("note: --length sets only the defaults of the file's length, heal and timeout");
@@ -123,7 +118,7 @@ fn simulate(
         None if mode == Mode::RealTime => {
             Implied::parse_from([name, "swarm", "--seeds=1"]).command.run(session)
         }
-        None => commands::Command::default().run(session),
+        None => Implied::parse_from([name, "swarm"]).command.run(session),
     }
 }
 

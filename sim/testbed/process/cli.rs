@@ -13,7 +13,7 @@ use super::trace::Detail;
 use super::verdict::{Failure, Report};
 use super::{explain, page};
 use crate::commands::{
-    self, Command, FailureText, Guest, RunOptions, Section, Session, Size, Strikes, Swarm, Verdict,
+    self, FailureText, Guest, GuestCommand, RunOptions, Section, Session, Size, Strikes, Swarm, Verdict,
 };
 use crate::search::needs::Part;
 use crate::units::plural;
@@ -33,7 +33,7 @@ pub fn main_with<P: Process>(program: &str, arguments: impl IntoIterator<Item = 
 /// Not generic, so that a guest's build does not compile the commands again.
 fn run(testbed: Result<Testbed, String>, program: &str, arguments: Vec<OsString>) -> ExitCode {
     let about = "Simulate clusters of this protocol with injected faults, and check their invariants";
-    commands::main(program, about, arguments, |command: Command, json| {
+    commands::main(program, about, arguments, |command: GuestCommand, json| {
         command.prepare_junit(program)?;
         command.run(Session::new(testbed?, program, json))
     })

@@ -39,9 +39,9 @@ pub trait Subject: Sync + Sized {
 }
 
 /// The smallest failing plan that was found.
-pub struct Smallest<S: Subject> {
-    pub plan: S::Plan,
-    pub failure: S::Failure,
+pub struct Smallest<P, F> {
+    pub plan: P,
+    pub failure: F,
     /// Number of runs.
     pub tried: u64,
     /// False if the search was stopped before all reductions were tried.
@@ -56,7 +56,7 @@ pub fn shrink<S: Subject>(
     jobs: usize,
     is_over: &(dyn Fn() -> bool + Sync),
     tell: &mut dyn FnMut(&S::Plan, u64),
-) -> Smallest<S> {
+) -> Smallest<S::Plan, S::Failure> {
     with_pool(jobs, &|| subject.runner(), S::is_like, is_over, |pool| {
         let mut run = |candidates, failure: &S::Failure| pool.first_that_fails(candidates, failure);
         let means = Means { run: &mut run, batch_size: jobs.max(1) * CANDIDATES_A_THREAD, is_over, tell };
@@ -70,7 +70,7 @@ pub fn shrink_here<S: Subject>(
     plan: S::Plan,
     failure: S::Failure,
     is_over: &dyn Fn() -> bool,
-) -> Smallest<S> {
+) -> Smallest<S::Plan, S::Failure> {
     let mut runner = subject.runner();
     let mut run = |candidates: Vec<S::Plan>, failure: &S::Failure| {
         let alike = runner(&candidates[0], is_over).filter(|other| S::is_like(other, failure));
@@ -91,7 +91,7 @@ pub struct Shrinker<'a, S: Subject> {
     pub other_seeds: u64,
     subject: &'a S,
     means: Means<'a, S::Plan, S::Failure>,
-    best: Smallest<S>,
+    best: Smallest<S::Plan, S::Failure>,
     /// The candidates that did not fail alike since the best plan was adopted.
     rejected: Vec<S::Plan>,
 }
@@ -109,7 +109,7 @@ impl<'a, S: Subject> Shrinker<'a, S> {
         plan: S::Plan,
         failure: S::Failure,
         means: Means<'a, S::Plan, S::Failure>,
-    ) -> Smallest<S> {
+    ) -> Smallest<S::Plan, S::Failure> {
         let best = Smallest { plan, failure, tried: 0, finished: false };
         let mut shrinker = Self { other_seeds: 0, subject, means, best, rejected: Vec::new() };
         subject.reduce(&mut shrinker);

@@ -16,7 +16,8 @@ use super::scenario::{FILE_BYTES_MAX, Scenario, TORN_SECTORS};
 use super::testbed::Testbed;
 use super::{explain, page};
 use crate::commands::{
-    self, FailureText, Guest, RunArgs, RunOptions, Section, Session, Size, Strikes, Swarm, Verdict,
+    self, FailureText, Guest, GuestCommand, Overrides, RunArgs, RunOptions, Section, Selection, Session,
+    Size, Strikes, Swarm, System, Verdict,
 };
 use crate::exit::{ALL_HELD, GAVE_UP, NOT_DETERMINISTIC};
 use crate::files::event::Damage;
@@ -29,7 +30,7 @@ use crate::units::{parse_span, plural};
 #[derive(Debug, Subcommand)]
 enum Command {
     #[command(flatten)]
-    Shared(commands::Command),
+    Shared(Box<GuestCommand>),
     /// Replace a run's faults with every fault at every call, also during recovery.
     Exhaust(ExhaustArgs),
 }
@@ -37,7 +38,7 @@ enum Command {
 #[derive(Debug, Args)]
 struct ExhaustArgs {
     #[command(flatten)]
-    run: RunArgs,
+    run: RunArgs<Overrides>,
     /// The scenario file to write if a run fails.
     #[arg(long, value_name = "OUT.toml")]
     out: PathBuf,
@@ -210,12 +211,9 @@ fn run(testbed: Result<Testbed, InvalidInput>, program: &str, arguments: Vec<OsS
 }
 
 fn exhaust(session: Session<Testbed>, args: &ExhaustArgs) -> Result<u8, String> {
-    let (session, mut selected) = session.select(&args.run)?;
-    args.run.check_outputs(&[("--out", Some(&args.out))])?;
+    let Selection { system: session, run: mut selected, .. } = args.run.select(session)?;
+    args.run.check_outputs::<Session<Testbed>>(&[("--out", Some(&args.out))])?;
     let file = args.out.to_string_lossy();
-    if args.out.is_dir() || !args.out.with_file_name(".").is_dir() {
-        return Err(format!("--out {file}: choose a file in a directory that exists"));
-    }
     let began = Instant::now();
     let limits = ExhaustLimits { depth: args.depth, images: args.images };
     let is_over = || began.elapsed() >= Duration::from_nanos(args.time);

@@ -38,7 +38,7 @@ fn the_missing_sync_is_found_shrunk_and_explained() {
     );
 
     let small = testbed.parse(&shrunk.scenario.to_toml()).expect("a shrunk scenario is valid");
-    let explanation = Explanation::of(&testbed, &small);
+    let explanation = Explanation::of(&testbed, &small, 1);
     assert_eq!(explanation.report.failure, Some(shrunk.failure));
     assert!(explanation.parts.contains(&("the option no-sync".to_owned(), true)), "{}", explanation.text());
     assert!(

@@ -58,7 +58,8 @@ pub struct SwarmOptions {
     /// Write a JUnit XML report, with a test case for each seed.
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
-    /// Report a seed as hung, and end the swarm, once its run has taken this much real time.
+    /// Report a seed as hung, and end the swarm, once its run has taken this much real time
+    /// [default: 30m for Chronon's cluster, 4h for `exec`, else 2m].
     #[arg(long, value_name = "SPAN", value_parser = parse_timeout)]
     seed_timeout: Option<Duration>,
 }

@@ -16,6 +16,7 @@ use crate::search::results_file::{Past, ResultsError};
 use crate::units::plural;
 
 /// The merged results of several swarms.
+#[derive(Debug, PartialEq)]
 pub struct Merge {
     pub coverage: Coverage,
     pub verdicts: Verdicts,

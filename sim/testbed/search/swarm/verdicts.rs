@@ -43,11 +43,6 @@ impl Verdicts {
         failures.count == 1
     }
 
-    /// Removes the causes that `is_known` chooses, and returns them.
-    pub fn take_known(&mut self, is_known: impl Fn(&CauseKey) -> bool) -> Vec<(CauseKey, Failures)> {
-        self.failures.extract_if(.., |key, _| is_known(key)).collect()
-    }
-
     pub fn runs(&self) -> u64 {
         self.runs
     }

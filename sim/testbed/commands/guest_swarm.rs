@@ -1,4 +1,4 @@
-//! The commands `swarm` and `merge` of a guest.
+//! A guest's swarms, and the merge of their results.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, BufRead, BufReader};
@@ -6,110 +6,42 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs};
 
-use clap::Args;
-use serde::Deserialize;
-use serde_json::json;
-
 use super::guest::Guest;
 use super::record::Record;
-use super::session::{Overrides, Selected, Session};
+use super::session::{Selected, Session};
 use super::summary::Summary;
-use crate::exit::{ALL_HELD, CauseKey};
-use crate::input::{Limit, abridged};
+use super::system::Merged;
+use crate::exit::ALL_HELD;
 use crate::search::results_file::{LineError, read_json, read_lines};
-use crate::search::swarm::{
-    self, Campaign, Header, Junit, KnownFailure, Merge, RESULTS, RunRecord, SwarmOptions, Verdicts,
-};
+use crate::search::swarm::{self, Campaign, Header, RESULTS, RunRecord, SwarmOptions, Verdicts};
+use crate::units::plural;
 
-#[derive(Debug, Default, Args)]
-pub(crate) struct SwarmArgs {
-    #[command(flatten)]
-    pub(super) options: SwarmOptions,
-    #[command(flatten)]
-    overrides: Overrides,
+pub(super) fn run<G: Guest>(
+    session: &Session<G>,
+    options: &SwarmOptions,
+    file: Option<Selected<G::Plan>>,
+) -> Result<u8, String> {
+    options.run(Guests { session, file, is_stored: options.out.is_some(), header: None }, session.json)
 }
 
-#[derive(Debug, Args)]
-pub(crate) struct MergeArgs {
-    /// Directories that `swarm --out DIR` wrote.
-    #[arg(required = true, value_name = "DIR")]
-    dirs: Vec<PathBuf>,
-    /// TOML file of known failures, which do not affect the exit status.
-    #[arg(long, value_name = "FILE")]
-    known: Option<PathBuf>,
-    /// Write a JUnit XML report, with a test case for each seed.
-    #[arg(long, value_name = "FILE")]
-    junit: Option<PathBuf>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct KnownFile {
-    #[serde(default)]
-    failure: Vec<KnownFailure>,
-}
-
-impl MergeArgs {
-    fn known(&self) -> Result<Vec<KnownFailure>, String> {
-        let Some(path) = &self.known else { return Ok(Vec::new()) };
-        let refuse = |error: String| format!("--known {}: {}", path.display(), abridged(&error));
-        let text = Limit::TOML.read_text(path).map_err(|error| refuse(error.to_string()))?;
-        Ok(toml::from_str::<KnownFile>(&text).map_err(|error| refuse(error.to_string()))?.failure)
-    }
-
-    pub(super) fn prepare_junit(&self, program: &str) -> Result<(), String> {
-        let Some(path) = &self.junit else { return Ok(()) };
-        let inputs = self.dirs.iter().map(|dir| dir.join(RESULTS)).chain(self.known.clone());
-        Junit::prepare(path, program, &Vec::from_iter(inputs))
-    }
-}
-
-pub(super) fn run<G: Guest>(session: Session<G>, args: &SwarmArgs) -> Result<u8, String> {
-    let session = &session.with(&args.overrides)?;
-    if args.options.check_determinism {
-        session.require_repeatable("--check-determinism")?;
-    }
-    let file = args.options.file.as_ref().map(|path| session.file(path, "no readable file")).transpose()?;
-    args.options
-        .run(Guests { session, file, is_stored: args.options.out.is_some(), header: None }, session.json)
-}
-
-pub(super) fn merge<G: Guest>(session: &Session<G>, args: &MergeArgs) -> Result<u8, String> {
-    let known = args.known()?;
-    let reason = |key: &CauseKey| known.iter().find(|known| known.is(key)).map(|known| known.why.clone());
+pub(super) fn merge<G: Guest>(session: &Session<G>, dirs: &[PathBuf]) -> Result<Merged, String> {
     let mut summary = Summary::default();
     let read = |dir: &Path| read_lines(&dir.join(RESULTS), Guests::<G>::read_header, Record::read);
-    let merged =
-        swarm::merge(&args.dirs, read, Header::clone, &mut |record| summary.add_statistics::<G>(record));
-    let Merge { coverage, mut verdicts, mut junit } = merged.map_err(|error| error.to_string())?;
-    if session.json {
-        println!("{}", coverage.to_json());
-    } else {
-        println!("{coverage}");
-    }
-    junit.excuse(reason);
-    for (key, failures) in verdicts.take_known(|key| reason(key).is_some()) {
-        if session.json {
-            println!(
-                "{}",
-                json!({ "type": "known", "failure": failures.to_json(&key), "reason": reason(&key) })
-            );
-        } else {
-            println!(
-                "known: {}, seeds {}: {}",
-                key.title(),
-                failures.seeds(),
-                reason(&key).unwrap_or_default()
-            );
-        }
-    }
-    let exit = verdicts.exit_code();
-    summary.verdicts = verdicts;
-    summary.print(session, exit, None);
-    if let Some(path) = &args.junit {
-        junit.write(path, summary.labels(session).program, summary.verdicts.missing())?;
-    }
-    Ok(exit)
+    let merge = swarm::merge(dirs, read, Header::clone, &mut |record| summary.add_statistics::<G>(record));
+    let merge = merge.map_err(|error| error.to_string())?;
+    summary.verdicts = merge.verdicts.clone();
+    let exit = merge.verdicts.exit_code();
+    let text = summary.text(session, exit, None);
+    let marks = summary.marks(&session.guest).into_iter();
+    Ok(Merged {
+        merge,
+        program: summary.labels(session).program.to_owned(),
+        json: summary.to_json(session, exit, None),
+        brief: text.clone(),
+        details: text,
+        work: plural(summary.steps, "step"),
+        unreached: marks.filter(|(_, runs)| *runs == 0).map(|(mark, _)| mark).collect(),
+    })
 }
 
 /// A swarm of one guest.
@@ -160,7 +92,8 @@ impl<G: Guest> Campaign for Guests<'_, G> {
             ));
         }
         header.options.clone_from(&session.flags);
-        header.scenario = self.file.as_ref().map(|file| hash_of(G::to_toml(&session.reseeded(file, 0).plan)));
+        header.scenario =
+            self.file.as_ref().map(|file| hash_of(G::to_toml(&session.with_seed(file, 0).plan)));
         if self.is_stored {
             let code = hash_of_code(&session.sources).map_err(|error| {
                 format!("cannot read the program, whose hash identifies its results: {error}")
@@ -175,8 +108,8 @@ impl<G: Guest> Campaign for Guests<'_, G> {
     fn run(&self, seed: u64) -> Result<Record, String> {
         let header = self.header.as_ref().expect("the swarm has begun");
         let selected = match &self.file {
-            Some(file) => self.session.reseeded(file, seed),
-            None => self.session.seed(seed)?,
+            Some(file) => self.session.with_seed(file, seed),
+            None => self.session.draw(seed)?,
         };
         let index = (seed - header.start) / header.shard.map_or(1, |shard| shard.of);
         Ok(self.session.run_in_swarm(&selected, index, header.check_determinism))
@@ -197,7 +130,7 @@ impl<G: Guest> Campaign for Guests<'_, G> {
 
     fn hung(&self, seed: u64, timeout: Duration) -> Record {
         match &self.file {
-            Some(file) => self.session.hung(&self.session.reseeded(file, seed), seed, timeout),
+            Some(file) => self.session.hung(&self.session.with_seed(file, seed), seed, timeout),
             None => self.session.hung(&self.session.name_seed(seed), seed, timeout),
         }
     }
@@ -213,7 +146,7 @@ impl<G: Guest> Campaign for Guests<'_, G> {
     fn print_record(&self, record: &Record) {
         // The text of the summary has the whole verdict of each cause.
         if self.session.json {
-            self.session.print(record);
+            self.session.print_record(record);
         }
     }
 

@@ -3,13 +3,10 @@
 
 use std::fmt::{self, Write};
 
-use chronon_testbed::search::swarm::{Failures, KnownFailure};
-
 use super::known::Known;
-use super::merge::Merged;
-use super::record::is_custom;
-use crate::record::marks::AnyMark;
-use crate::run::{ALL_HELD, CauseKey, NOTHING_COMPARED, gravest};
+use super::system::Merged;
+use crate::exit::{ALL_HELD, CauseKey, NOTHING_COMPARED, gravest};
+use crate::search::swarm::{Failures, KnownFailure};
 use crate::units::plural;
 
 /// Merged results, classified against a [`Known`] file.
@@ -20,9 +17,9 @@ pub struct News<'a> {
     /// Known failures that did not occur.
     gone: Vec<&'a KnownFailure>,
     /// Marks that no run reached and that are not listed as unreachable.
-    missing: Vec<AnyMark>,
+    missing: Vec<&'a String>,
     /// Marks that a run reached although they are listed as unreachable.
-    excused_in_vain: Vec<AnyMark>,
+    excused_in_vain: Vec<&'a String>,
     /// False if there is no file to compare with.
     has_known: bool,
 }
@@ -32,35 +29,30 @@ impl<'a> News<'a> {
     pub fn new(merged: &'a Merged, known: &'a Known) -> Self {
         let mut fresh = Vec::new();
         let mut old = Vec::new();
-        for (key, failures) in merged.summary.verdicts.causes() {
+        for (key, failures) in merged.merge.verdicts.causes() {
             match known.failure(key) {
                 Some(of) => old.push((key, failures, of)),
                 None => fresh.push((key, failures)),
             }
         }
         let happened = |known: &&KnownFailure| old.iter().any(|(key, ..)| known.is(key));
-        let gone = known.failures().iter().filter(|known| !happened(known)).collect();
-        let never: Vec<AnyMark> = merged.summary.marks().unreached().collect();
-        let missing = never
-            .iter()
-            .copied()
-            .filter(|mark| !is_custom() && known.unreachable().all(|excused| excused != *mark))
-            .collect();
-        let excused_in_vain = known.unreachable().filter(|mark| !never.contains(mark)).collect();
+        let gone = known.failures.iter().filter(|known| !happened(known)).collect();
+        let missing = merged.unreached.iter().filter(|mark| !known.marks.contains(mark)).collect();
+        let excused_in_vain = known.marks.iter().filter(|mark| !merged.unreached.contains(mark)).collect();
         Self { merged, fresh, old, gone, missing, excused_in_vain, has_known: true }
     }
 
     /// Requires no coverage mark. Only a long swarm of random clusters can reach them all.
     #[must_use]
-    pub(crate) fn without_marks(self) -> Self {
+    pub fn without_marks(self) -> Self {
         Self { missing: Vec::new(), ..self }
     }
 
     /// Reports on `merged` without a file of known failures. Every failure is new, and no mark is required.
-    pub(crate) fn without_known(merged: &'a Merged) -> Self {
+    pub fn without_known(merged: &'a Merged) -> Self {
         Self {
             merged,
-            fresh: merged.summary.verdicts.causes(),
+            fresh: merged.merge.verdicts.causes(),
             old: Vec::new(),
             gone: Vec::new(),
             missing: Vec::new(),
@@ -72,40 +64,38 @@ impl<'a> News<'a> {
     /// Returns the exit status of the most severe new failure. An unreached mark or missing results
     /// count as [`NOTHING_COMPARED`].
     pub fn exit_code(&self) -> u8 {
-        let is_whole = self.missing.is_empty() && self.merged.missing().is_none();
-        let unseen = !is_whole || self.merged.summary.runs() == 0;
+        let is_whole = self.missing.is_empty() && self.merged.merge.verdicts.missing().is_none();
+        let unseen = !is_whole || self.merged.merge.verdicts.runs() == 0;
         let unseen = if unseen { NOTHING_COMPARED } else { ALL_HELD };
         gravest(self.fresh.iter().map(|(key, _)| key.exit).chain([unseen]))
     }
 
     /// Says how many of the required marks no run has reached, if any.
-    pub(crate) fn unreached(&self) -> Option<String> {
+    pub fn unreached(&self) -> Option<String> {
         (!self.missing.is_empty()).then(|| format!("{} never reached", plural(self.missing.len(), "mark")))
     }
 
     /// Returns the comparison as a JSON object.
     pub fn to_json(&self) -> serde_json::Value {
-        let texts = |marks: &[AnyMark]| marks.iter().map(|mark| mark.text()).collect::<Vec<_>>();
         serde_json::json!({
             "type": "news",
             "exit": self.exit_code(),
             "new": self.fresh.iter().map(|(key, failures)| failures.to_json(key)).collect::<Vec<_>>(),
             "known": self.old.iter().map(|(key, failures, _)| failures.to_json(key)).collect::<Vec<_>>(),
-            "never_reached": texts(&self.missing),
-            "excused_in_vain": texts(&self.excused_in_vain),
+            "never_reached": self.missing,
+            "excused_in_vain": self.excused_in_vain,
         })
     }
 
     /// Returns a Markdown report for a CI job summary.
     pub fn markdown(&self) -> String {
-        let summary = &self.merged.summary;
+        let Merged { merge, brief, details, work, .. } = self.merged;
         let mut text = format!("## Swarm: {}\n\n", self.verdict());
-        let hours = summary.simulated_secs() / 3600.0;
         let _ = writeln!(
             text,
-            "{} ({}), {hours:.0} simulated hours.\n",
-            plural(summary.runs(), "seed"),
-            self.merged.covered
+            "{} ({}), {work}.\n",
+            plural(merge.verdicts.runs(), "seed"),
+            merge.coverage.covered
         );
         if !self.fresh.is_empty() {
             text += "| new failure | seeds | what happened | replay |\n|---|---|---|---|\n";
@@ -119,16 +109,16 @@ impl<'a> News<'a> {
         for line in self.lines() {
             let _ = writeln!(text, "* {}", cell(&line, usize::MAX));
         }
-        let figures = if self.has_known { self.merged.to_string() } else { self.merged.brief().to_string() };
+        let figures = format!("{}{}", merge.coverage, if self.has_known { details } else { brief });
         let _ =
             write!(text, "\n<details><summary>Figures</summary>\n\n```text\n{figures}\n```\n</details>\n");
         text
     }
 
     fn verdict(&self) -> String {
-        let is_complete = self.merged.missing().is_none();
+        let is_complete = self.merged.merge.verdicts.missing().is_none();
         let failures = match self.fresh.len() {
-            0 if self.merged.summary.runs() == 0 => return "nothing was run".to_owned(),
+            0 if self.merged.merge.verdicts.runs() == 0 => return "nothing was run".to_owned(),
             // The missing runs might have failed, or reached the missing marks.
             0 if !is_complete => return "incomplete results".to_owned(),
             0 if let Some(unreached) = self.unreached() => return unreached,
@@ -148,12 +138,22 @@ impl<'a> News<'a> {
             .gone
             .iter()
             .map(|KnownFailure { kind, site, .. }| format!("known, but did not occur: {kind} at {site}"));
-        let missing = self.missing.iter().map(|mark| format!("never reached: {}", mark.text()));
+        let missing = self.missing.iter().map(|mark| format!("never reached: {mark}"));
         let vain = self
             .excused_in_vain
             .iter()
-            .map(|mark| format!("coverage mark reached, although listed as unreachable: {}", mark.text()));
-        self.merged.missing().into_iter().chain(old).chain(gone).chain(missing).chain(vain).collect()
+            .map(|mark| format!("coverage mark reached, although listed as unreachable: {mark}"));
+        self.merged
+            .merge
+            .verdicts
+            .missing()
+            .map(str::to_owned)
+            .into_iter()
+            .chain(old)
+            .chain(gone)
+            .chain(missing)
+            .chain(vain)
+            .collect()
     }
 }
 
@@ -167,7 +167,7 @@ impl fmt::Display for News<'_> {
 }
 
 fn named(key: &CauseKey) -> String {
-    format!("{} at {}", key.kind, key.site)
+    if key.site.is_empty() { key.kind.clone() } else { format!("{} at {}", key.kind, key.site) }
 }
 
 /// Escapes and truncates text so that it fits one Markdown table cell or list item.
