@@ -6,6 +6,7 @@ use chronon_core::node::Phase;
 use chronon_core::types::{GroupId, NodeId};
 
 use super::World;
+use super::faults::corruption;
 use super::machine::Machine;
 use crate::oracle::{Violation, find_damage};
 use crate::time::{SECOND, WorldTime};
@@ -59,7 +60,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let mut damaged = self.machines.iter().filter(is_running).filter(|machine| machine.was_corrupted);
         damaged.find_map(|machine| {
             let is_member = |group: GroupId| self.is_latest_member(group, machine.node);
-            Some((machine.node, find_damage(&machine.disk, &is_member)?))
+            // The inspection sees the disk as a boot would, without the bad blocks of a file's earlier use.
+            let mut disk = machine.disk.clone();
+            corruption::cure(&mut disk);
+            Some((machine.node, find_damage(&disk, &is_member)?))
         })
     }
 }
