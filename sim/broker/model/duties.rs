@@ -31,6 +31,8 @@ pub(super) struct Duties {
     /// The time at which each current duty was first seen.
     since: SortedMap<Duty, WorldTime>,
     next_survey: WorldTime,
+    /// The time until which the cluster may have been starting. An earlier call may meet a node that is not up yet.
+    starting_at: WorldTime,
     /// The partition, consumer group, position and attempt of each delivery that a user has received.
     received: SortedSet<(i32, String, u64, u32)>,
     /// The streams that have sent an item, each with its unsettled deliveries.
@@ -143,7 +145,9 @@ impl Duties {
                 }
             }
             // Only a race for a topic or a schedule is a reason to try again.
-            (request, Err(Refused::Unavailable(why))) if !call.is_abandoned && !changes_schedule(request) => {
+            (request, Err(Refused::Unavailable(why)))
+                if call.asked_at > self.starting_at && !call.is_abandoned && !changes_schedule(request) =>
+            {
                 findings.check(
                     "NothingWaits",
                     Window { logs, since: call.asked_at }.catalogs().count() > 1,
@@ -202,6 +206,9 @@ impl Duties {
 
     pub(super) fn survey(&mut self, now: WorldTime, survey: &Survey<'_>, findings: &mut Findings) {
         self.next_survey = now.after(SURVEY_EVERY_NS);
+        if !survey.logs.is_activated() {
+            self.starting_at = self.next_survey;
+        }
         let mut duties = Vec::new();
         let splits = survey.calls.values().filter(|call| matches!(call.request, Request::SplitTopic(_)));
         self.splits.extend(splits.map(|call| (call.id, now)));
@@ -242,7 +249,12 @@ impl Duties {
             }
             let allowed_ns = match &duty {
                 Duty::PublishNotice { .. } => NOTICE_NS_MAX,
-                Duty::Grant { group, .. } if group.starts_with("endpoint:") => CONTROLLER_NS_MAX,
+                // The controller notices a new endpoint, and leaves the group of a removed one, in its next round.
+                Duty::Grant { group, .. } | Duty::HandOver { group, .. }
+                    if group.starts_with("endpoint:") =>
+                {
+                    CONTROLLER_NS_MAX
+                }
                 Duty::Plan { .. } => CONTROLLER_NS_MAX,
                 Duty::CompleteTransaction(_) => DECISION_NS_MAX,
                 _ => DUTY_NS_MAX,
