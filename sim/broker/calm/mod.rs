@@ -210,12 +210,13 @@ impl Calm {
     pub(crate) fn posted(
         &mut self,
         now: WorldTime,
+        machine: usize,
         post: &Post,
         findings: &mut Findings,
     ) -> Option<Handling> {
         let Stage::Playing(round) = &mut self.stage else { return None };
         let tenant = round.tenants.iter_mut().find(|tenant| tenant.receives(post))?;
-        Some(tenant.posted(now, post, findings))
+        Some(tenant.posted(now, machine, post, findings))
     }
 
     pub(crate) fn reported(&mut self, report: &Report, findings: &mut Findings) {

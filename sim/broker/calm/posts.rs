@@ -22,6 +22,8 @@ pub(super) struct Posts {
 struct Attempt {
     number: u32,
     token: u64,
+    /// The machine that has posted it.
+    machine: usize,
     ended_at: WorldTime,
     /// The end of its backoff, or of the rest that the receiver has asked for.
     retries_at: WorldTime,
@@ -31,6 +33,7 @@ impl Posts {
     pub(super) fn check(
         &mut self,
         now: WorldTime,
+        machine: usize,
         habits: Habits,
         post: &Post,
         handling: &Handling,
@@ -45,11 +48,16 @@ impl Posts {
             _ => habits.trouble.backoff_ns() << (u32::clamp(number, 1, 3) - 1),
         };
         let ended_at = now.after(handling.after_ns);
-        let attempt = Attempt { number, token, ended_at, retries_at: ended_at.after(rest_ns) };
+        let attempt = Attempt { number, token, machine, ended_at, retries_at: ended_at.after(rest_ns) };
         let last = self.attempts.insert(post.key.clone(), attempt).unwrap_or_default();
         let follows =
             number == last.number + 1 && token > last.token && now.after(DRIFT_NS) >= last.retries_at;
-        findings.check("PostTrue", follows, || {
+        // Placement moves primaries without a fault, and the new one repeats the posts that are in flight.
+        let is_taken_over = machine != last.machine
+            && number == last.number
+            && token == last.token
+            && now < last.ended_at.after(TAKEOVER_NS);
+        findings.check("PostTrue", follows || is_taken_over, || {
             format!(
                 "expected the next attempt, a higher token and a backoff after {last:?}, but got {post:?}"
             )
@@ -87,5 +95,7 @@ pub(super) const OUTAGE_NS: u64 = 9 * SECOND;
 const PROBES_MAX: u32 = 3;
 /// The rounding to seconds, and the time for a grant to reach its broker.
 const SIGNATURE_AGE_S_MAX: u64 = 2;
+/// The time in which a new primary begins to post.
+const TAKEOVER_NS: u64 = SECOND;
 /// Allows for the drift of the nodes' clocks.
 const DRIFT_NS: u64 = 50 * MILLISECOND;

@@ -136,7 +136,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 }
                 if let Some(calm) = &mut brokers.calm {
                     let findings = &mut brokers.users.history.findings;
-                    handling = calm.posted(self.now, &post, findings).unwrap_or(handling);
+                    handling = calm.posted(self.now, machine, &post, findings).unwrap_or(handling);
                 } else {
                     brokers.users.posted(self.now, machine, &post, &handling.outcome);
                 }

@@ -87,6 +87,7 @@ impl Tenant {
     pub(in super::super) fn posted(
         &mut self,
         now: WorldTime,
+        machine: usize,
         post: &Post,
         findings: &mut Findings,
     ) -> Handling {
@@ -94,7 +95,7 @@ impl Tenant {
         // Before the start, a broker may still have an endpoint's earlier settings.
         let conditions = self.oracle.as_ref().map(|oracle| oracle.conditions);
         if conditions.is_some_and(|conditions| conditions.silence.is_none() && now >= conditions.start) {
-            self.posts.check(now, self.habits, post, &handling, findings);
+            self.posts.check(now, machine, self.habits, post, &handling, findings);
         }
         handling
     }
