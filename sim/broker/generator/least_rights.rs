@@ -2,16 +2,17 @@
 //!
 //! A random identity seldom lacks just one right, so a check that the broker leaves out would hide behind another.
 
-use chronon_broker::api::{Request, SetIdentity};
+use chronon_broker::api::{Claim, Request, SetIdentity, Subscribe};
+use chronon_db::catalog::ENDPOINT_GROUP_PREFIX;
 use chronon_db::catalog::access::{Action, Allotment, Identity, Pattern, Quota, Right};
 
 use super::super::model::{Logs, Need, Scope, needs};
 use super::super::names::{MIX_PREFIX, MIX_TOPICS};
 use crate::random::Draw;
 
-/// `serial` numbers the identities. Returns `None` if the call names something that no right can.
+/// `serial` numbers the identities. It may point the call at a name with a rule of its own. Returns `None` if the call names something that no right can.
 pub(super) fn identity_for(
-    request: &Request,
+    request: &mut Request,
     serial: u64,
     logs: &Logs,
     draw: &mut Draw,
@@ -20,7 +21,19 @@ pub(super) fn identity_for(
     let mut is_admin = needs.iter().any(|need| matches!(need, Need::Admin));
     let mut rights = Vec::from_iter(needs.into_iter().filter_map(|need| least_right(need, logs, draw)));
     rights.dedup();
-    if draw.below(3) > 0 {
+    if rights.len() > RIGHTS_MAX
+        || !rights.iter().all(|right| is_plain(&right.topics) && is_plain(&right.groups))
+    {
+        return None;
+    }
+    if let Request::Claim(Claim { topic, group, .. }) | Request::Subscribe(Subscribe { topic, group, .. }) =
+        request
+        && draw.below(4) == 0
+    {
+        // This right covers every consumer group but those of endpoints.
+        rights = vec![right(Action::Consume, topic, None)];
+        *group = format!("{ENDPOINT_GROUP_PREFIX}other");
+    } else if draw.below(3) > 0 {
         if std::mem::take(&mut is_admin) {
             rights = vec![right(Action::Manage, "*", None)];
         } else if !rights.is_empty() {
@@ -28,13 +41,11 @@ pub(super) fn identity_for(
             rights[index] = weakened(&rights[index], draw);
         }
     }
-    let is_valid = rights.len() <= RIGHTS_MAX
-        && rights.iter().all(|right| is_plain(&right.topics) && is_plain(&right.groups));
     let identity =
         Identity { is_admin, rights, quota: Quota::default(), accepts_certificate: true, accepts_jwt: false };
     // A broker may judge by an access state that is seconds old, so a name must not come back sooner.
     let name = format!("{MIX_PREFIX}least-{}", serial % NAMES);
-    is_valid.then_some(SetIdentity { name, identity, allotment: Allotment::default() })
+    Some(SetIdentity { name, identity, allotment: Allotment::default() })
 }
 
 fn least_right(need: Need<'_>, logs: &Logs, draw: &mut Draw) -> Option<Right> {

@@ -258,7 +258,7 @@ impl Generator {
             logs.catalog().access.is_enabled() && !self.memory.seeks_restore() && planned.draw.below(6) == 0;
         if is_chosen
             && let Some(call) =
-                least_rights::identity_for(&planned.request, self.identity_count, logs, &mut planned.draw)
+                least_rights::identity_for(&mut planned.request, self.identity_count, logs, &mut planned.draw)
         {
             self.identity_count += 1;
             planned.credential = Credential::Certificate(Arc::new(call.name.clone()));
