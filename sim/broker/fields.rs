@@ -11,7 +11,7 @@ pub(super) fn settlement(delivered: &Delivered, disposition: Disposition) -> Set
 }
 
 /// Returns the call that settles one delivery.
-pub(super) fn settle(delivered: &Delivered, disposition: Disposition) -> Request {
+pub(crate) fn settle(delivered: &Delivered, disposition: Disposition) -> Request {
     let settlements = vec![settlement(delivered, disposition)];
     Settle { membership: (*delivered.membership).clone(), settlements, reports: Vec::new() }.into()
 }

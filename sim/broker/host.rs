@@ -20,7 +20,7 @@ use crate::time::WorldTime;
 /// A running broker.
 #[derive(Clone)]
 pub(crate) struct Host {
-    broker: Broker,
+    pub broker: Broker,
     /// The inputs that arrived while the process was paused.
     pub held: Vec<Input>,
     /// The time of the earliest timeout on the agenda.

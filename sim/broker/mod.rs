@@ -44,7 +44,7 @@
 
 pub(crate) mod calm;
 mod enrolments;
-mod fields;
+pub(crate) mod fields;
 pub(crate) mod generator;
 pub(crate) mod history;
 pub(crate) mod host;

@@ -48,7 +48,6 @@ mod consensus;
 pub(crate) mod coordinator;
 pub(crate) mod decode;
 mod descriptions;
-pub(crate) mod drills;
 pub(crate) mod event_fates;
 mod kernel;
 mod linearizability;

@@ -1,6 +1,7 @@
 //! The application and workload that `chronon-sim` simulates: the built-in applications, plus a
 //! `fragile` test application in some seeds.
 
+mod drills;
 mod fragile;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ use chronon_core::types::{Blob, GroupInit, Op, TimeReset, Timestamp};
 use chronon_db::builtin::{Builtin, BuiltinError, BuiltinQuery, BuiltinState, BuiltinView};
 
 use crate::config::Setup;
+use crate::oracle::{Counts, Violation};
 use crate::random::Draw;
 use crate::run::Simulation;
 use crate::workload::{Asking, BuiltinWorkload, Workload};
@@ -158,6 +160,12 @@ impl ChrApplication for Standard {
         }
     }
 
+    fn note_rebuild(&self, state: &mut StandardState, now: Timestamp) {
+        if let StandardState::Builtin(state) = state {
+            Builtin.note_rebuild(state, now);
+        }
+    }
+
     fn migrate(&self, state: &mut StandardState, from: Schema, to: Schema) {
         match state {
             StandardState::Builtin(state) => Builtin.migrate(state, from, to),
@@ -217,6 +225,10 @@ impl Workload<Standard> for StandardWorkload {
 
     fn has_brokers(&self) -> bool {
         true
+    }
+
+    fn drill(&self, seed: u64) -> Result<Counts, Violation> {
+        drills::run(seed)
     }
 
     fn begin(&mut self, config: &Setup) {

@@ -57,6 +57,7 @@ use chronon_db::model::EndpointSecrets;
 
 use crate::config::{LONG_COMMAND_BYTES, Setup};
 use crate::env::sink::REFUSES;
+use crate::oracle::{Counts, Violation};
 use crate::random::Draw;
 use fates::FateClients;
 
@@ -80,6 +81,12 @@ pub trait Workload<A: ChrApplication>: Clone {
     /// and `events` groups.
     fn has_brokers(&self) -> bool {
         false
+    }
+
+    /// Runs the drills of a seed, if the application has any, and returns their checks.
+    #[doc(hidden)]
+    fn drill(&self, _seed: u64) -> Result<Counts, Violation> {
+        Ok(Counts::default())
     }
 
     /// Receives the run's configuration before the run begins.

@@ -1,11 +1,14 @@
-//! Runs the mixes and the drills of a run, which need no part of its world.
+//! Runs the mixes and the drills of a run, which need no part of its own world.
 
 use crate::config::Setup;
-use crate::oracle::{Counts, Violation, coordinator, drills, event_fates};
+use crate::oracle::{Counts, Violation, coordinator, event_fates};
 use crate::random::{Purpose, Randomness};
 
 /// Returns the checks that they have made, or the first violation.
-pub(super) fn run(setup: &Setup) -> Result<Counts, Violation> {
+pub(super) fn run(
+    setup: &Setup,
+    drill: &dyn Fn(u64) -> Result<Counts, Violation>,
+) -> Result<Counts, Violation> {
     let draw_seed =
         |index: u32, key| Randomness::new(setup.seed, 0).draw(Purpose::Config, index.into(), &[key]).word();
     let mut counts = Counts::default();
@@ -20,7 +23,7 @@ pub(super) fn run(setup: &Setup) -> Result<Counts, Violation> {
     for index in 0..setup.drills {
         // The kept seeds name their drill by the seed of the run.
         let seed = if index == 0 { setup.seed } else { draw_seed(index, DRILLS) >> 1 };
-        drills::run(seed)?.into_iter().for_each(|invariant| counts.add(invariant, 1));
+        counts.merge(&drill(seed)?);
     }
     Ok(counts)
 }

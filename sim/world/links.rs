@@ -15,6 +15,10 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Sends a message from one node to another.
     pub(super) fn send(&mut self, from: usize, to: NodeId, mut message: PeerMessage) {
         let Some(to_index) = self.nodes.iter().position(|&node| node == to) else {
+            // A drill may add a learner that never runs.
+            if self.manual.is_some() {
+                return;
+            }
             let what = format!(
                 "expected messages to go to existing nodes, but the node sent {} to node {to}, which \
                  does not exist",
@@ -90,6 +94,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 }
             },
         };
+        if let Some(manual) = &self.manual
+            && let PeerMessage::Group { group, .. } = &message
+            && [from, receiver].iter().any(|node| manual.isolated.contains(&(*node, *group)))
+        {
+            return;
+        }
         self.step_node(to, NodeInput::Message { from, message });
     }
 }

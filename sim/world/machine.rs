@@ -4,7 +4,7 @@ use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::engine::{DiskDone, DiskOp, DiskOpId, FileId, Zeroing};
 use chronon_core::kernel::ChrApplication;
 use chronon_core::node::{GroupStatus, Node, NodeInput, NodeStatus, PeerMessage, Phase, RepairRequest};
-use chronon_core::types::{GroupId, Nanos, NodeId, Op};
+use chronon_core::types::{GroupId, Monotonic, Nanos, NodeId, Now, Op, Wall};
 
 use crate::config::{Build, Setup};
 use crate::env::clock::SimClock;
@@ -30,6 +30,8 @@ pub(super) struct Machine<A: ChrApplication> {
     pub(super) disk: SimDisk,
     write_limit: Option<WriteLimit>,
     pub(super) clock: SimClock,
+    /// The span by which a development node has advanced both of its clocks. Its broker adds that by itself.
+    pub(super) ahead_ns: u64,
     /// The numbers of the corrupt flushes.
     pub(super) rotted: SortedSet<u64>,
     /// True once a fault has corrupted anything on its disk.
@@ -128,6 +130,7 @@ impl<A: ChrApplication> Machine<A> {
             disk: SimDisk::new(node.get(), config.disk, randomness),
             write_limit: config.disk_writes_max.map(WriteLimit::new),
             clock,
+            ahead_ns: 0,
             rotted: SortedSet::new(),
             was_corrupted: false,
             before_reuse: SortedMap::new(),
@@ -157,7 +160,18 @@ impl<A: ChrApplication> Machine<A> {
     /// Reads the process's next deadline.
     pub(super) fn ask_when_due(&mut self) {
         let deadline = self.process.as_ref().and_then(|process| process.node.deadline());
-        self.due = deadline.map(|deadline| self.clock.when(deadline));
+        self.due = deadline.map(|deadline| {
+            self.clock.when(Monotonic::from_nanos(deadline.as_nanos().saturating_sub(self.ahead_ns)))
+        });
+    }
+
+    /// Returns the time that the node sees.
+    pub(super) fn node_time(&self, now: WorldTime) -> Now {
+        let Now { monotonic, wall } = self.clock.now(now);
+        Now {
+            monotonic: Monotonic::from_nanos(monotonic.as_nanos() + self.ahead_ns),
+            wall: Wall::from_nanos(wall.as_nanos() + self.ahead_ns),
+        }
     }
 
     /// Consumes the earliest scheduled timeout. Returns true if the process is due and not paused.

@@ -22,6 +22,7 @@ mod fork;
 mod founding;
 mod links;
 mod machine;
+pub(crate) mod manual;
 mod members;
 mod nodes;
 mod operator;
@@ -53,6 +54,7 @@ use faults::disk_loss::Losses;
 pub use faults::skipped::Deviation;
 use faults::staged::{StagedStep, Staging};
 use machine::Machine;
+use manual::Manual;
 pub use members::IdleChange;
 use members::Memberships;
 use operator::AdminBatch;
@@ -143,6 +145,8 @@ pub struct World<A: ChrApplication, W> {
     sinks: Sinks,
     workers: Workers,
     brokers: Option<Brokers>,
+    /// Only if a drill drives the world.
+    manual: Option<Box<Manual>>,
     /// Number of the configuration's forks that have been taken.
     forked: usize,
     /// The first place in the agenda's insertion order that is reserved for faults.
@@ -325,6 +329,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             sinks,
             workers: Workers::default(),
             brokers,
+            manual: None,
             stage: Stage::Faults,
             forked: 0,
             fault_order: 0,

@@ -4,7 +4,8 @@ use chronon_broker::io::NodeReply;
 use chronon_core::engine::{DiskOp, DiskOpId, DiskOutcome};
 use chronon_core::kernel::{ChrApplication, Halt};
 use chronon_core::node::{
-    AdminOp, AdminRequest, Answer, HaltReason, NodeEffect, NodeInput, PeerMessage, Phase, Reply, Role, Route,
+    AdminOp, AdminRequest, Answer, GroupStatus, HaltReason, NodeEffect, NodeInput, PeerMessage, Phase, Reply,
+    Role, Route,
 };
 use chronon_core::types::{EntryKind, GroupId, NodeId};
 
@@ -13,6 +14,7 @@ use super::faults::skipped::Injection;
 use super::faults::staged::DiskOpKind;
 use super::faults::{archive_corruption, corruption};
 use super::machine::{self, Process};
+use super::manual::Heard;
 use super::taping::taped_for_node;
 use super::{Failure, Item, STEPS_AT_ONE_MOMENT_MAX, World};
 use crate::config::Build;
@@ -102,12 +104,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let node = machine.node;
         let boot = machine.boot;
         let paused = machine.is_paused();
+        let now = machine.node_time(self.now);
         let Some(process) = &mut machine.process else { return };
         if paused {
             machine.hold(input);
             return;
         }
-        let now = machine.clock.now(self.now);
         let starts = process.status.phase == Phase::Recovering;
         self.trace.input(self.now, index, &input);
         self.oracles.see(self.now, &Observed::Input { node, boot, now, input: &input });
@@ -124,16 +126,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         self.changed.clear();
         process.refresh(concerned, found_no_space, &mut self.changed);
-        entered.into_iter().for_each(|before| self.note_epoch(index, before.group, Some(before)));
-        if starts {
-            // The disk may hold an epoch that no replica has reported.
-            let found: Vec<_> = self.changed.iter().map(|found| found.group).collect();
-            found.into_iter().for_each(|group| self.note_epoch(index, group, None));
-        }
         self.trace.effects(index, &effects);
-        let found = self.check_execution(index);
-        self.note_stored_groups(index);
-        self.note_founded_groups();
+        let found = if self.manual.is_none() { self.follow_logs(index, entered, starts) } else { Vec::new() };
         let Some(process) = &self.machines[index].process else { return };
         let status = &process.status;
         let changed = self.changed.as_slice();
@@ -152,6 +146,21 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         }
         self.effects = effects;
         self.schedule_timeout(index);
+    }
+
+    /// Follows the epochs, entries and groups of a node that has stepped. `entered` has its replicas that have left an
+    /// epoch, as they were before.
+    fn follow_logs(&mut self, index: usize, entered: Vec<GroupStatus>, starts: bool) -> Vec<Violation> {
+        entered.into_iter().for_each(|before| self.note_epoch(index, before.group, Some(before)));
+        if starts {
+            // The disk may hold an epoch that no replica has reported.
+            let found: Vec<_> = self.changed.iter().map(|found| found.group).collect();
+            found.into_iter().for_each(|group| self.note_epoch(index, group, None));
+        }
+        let found = self.check_execution(index);
+        self.note_stored_groups(index);
+        self.note_founded_groups();
+        found
     }
 
     fn carry_out(&mut self, index: usize, effect: NodeEffect) {
@@ -206,6 +215,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             NodeEffect::Found { route, found } if let Some(asker) = Asker::on(route) => {
                 self.count_lookup(&found);
                 self.answer_broker(index, asker, Ok(NodeReply::LookUp(found)));
+            }
+            NodeEffect::Reply { .. } | NodeEffect::AdminReply { .. } | NodeEffect::Answer { .. }
+                if let Some(manual) = &mut self.manual =>
+            {
+                manual.heard.push_back(Heard::Node(self.nodes[index], effect));
             }
             NodeEffect::AdminReply { group, answer, .. } => self.check_admin_reply(index, group, &answer),
             NodeEffect::Reply { route, reply } => self.reply(index, route, reply),

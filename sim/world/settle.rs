@@ -187,7 +187,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         found.extend(self.inspect_disks());
         // A retired group may stop between entering an epoch and applying its entry.
         found.retain(|violation| violation.group.is_none_or(|group| !self.is_retired(group)));
-        match super::alone::run(&self.config) {
+        match super::alone::run(&self.config, &|seed| self.workload.drill(seed)) {
             Ok(counts) => self.checks_alone = counts,
             Err(violation) => found.push(violation),
         }

@@ -167,27 +167,21 @@ impl SimDisk {
     pub fn submit(&mut self, now: WorldTime, op: DiskOp) -> WorldTime {
         self.serial += 1;
         let mut draw = self.device.draw(Purpose::DiskLatency, &[self.serial]);
+        let model = self.device.model;
         let due = match &op {
-            DiskOp::Write { data, .. } => {
-                now.after(draw.tailed(self.device.model.write_ns) + transfer_ns(data.bytes()))
-            }
-            DiskOp::Read { bytes, .. } => {
-                now.after(draw.tailed(self.device.model.read_ns) + transfer_ns(*bytes as usize))
-            }
+            DiskOp::Write { data, .. } => now.after(latency_ns(&mut draw, model.write_ns, data.bytes())),
+            DiskOp::Read { bytes, .. } => now.after(latency_ns(&mut draw, model.read_ns, *bytes as usize)),
             DiskOp::Allocate { bytes, .. } => {
-                now.after(draw.tailed(self.device.model.allocate_ns) + transfer_ns(*bytes as usize))
+                now.after(latency_ns(&mut draw, model.allocate_ns, *bytes as usize))
             }
             DiskOp::Put { data, .. } => {
-                let ready =
-                    now.after(draw.tailed(self.device.model.write_ns) + transfer_ns(data.as_slice().len()));
-                ready.after(
-                    draw.tailed(self.device.model.allocate_ns) + draw.tailed(self.device.model.barrier_ns),
-                )
+                let ready = now.after(latency_ns(&mut draw, model.write_ns, data.as_slice().len()));
+                ready.after(draw.tailed(model.allocate_ns) + draw.tailed(model.barrier_ns))
             }
             DiskOp::Barrier { .. } => {
                 let writes = self.pending.iter().filter(|pending| matches!(pending.op, DiskOp::Write { .. }));
                 let last = writes.map(|pending| pending.due).max().unwrap_or(now).max(now);
-                last.after(draw.tailed(self.device.model.barrier_ns))
+                last.after(draw.tailed(model.barrier_ns))
             }
         };
         // The device remaps an unreadable block as soon as a write to it is submitted, even if that
@@ -477,9 +471,10 @@ fn blocks(offset: u64, bytes: usize) -> Range<u64> {
     offset / block..(offset + bytes as u64).div_ceil(block)
 }
 
-/// Returns the transfer time at one gigabyte per second.
-fn transfer_ns(bytes: usize) -> u64 {
-    bytes as u64
+/// Draws the time of an operation, with its transfer at one gigabyte per second. An ideal disk takes none.
+fn latency_ns(draw: &mut Draw, typical_ns: u64, bytes: usize) -> u64 {
+    let transfer_ns = if typical_ns == 0 { 0 } else { bytes as u64 };
+    draw.tailed(typical_ns) + transfer_ns
 }
 
 // These differ from the numbers that key the device's own draws.

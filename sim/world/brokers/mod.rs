@@ -12,6 +12,7 @@ mod placement;
 mod requests;
 mod step;
 
+use chronon_broker::Broker;
 use chronon_broker::io::{Input, NodeRequest, ObjectRequest, RequestId};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
 use chronon_core::kernel::ChrApplication;
@@ -123,6 +124,10 @@ impl Brokers {
         }
     }
 
+    pub(super) fn broker(&self, machine: usize) -> Option<&Broker> {
+        Some(&self.hosts[machine].as_ref()?.broker)
+    }
+
     pub(super) fn count(&self, counts: &mut Counts) {
         counts.merge(&self.users.history.findings.counts);
     }
@@ -225,7 +230,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         let node = self.machines[machine].node;
         let boot = brokers.boots[machine];
         let entropy = self.randomness.draw(Purpose::Entropy, node.get(), &[boot, 1]).bytes32();
-        let mut config = tuning::config(setup, &self.config, node);
+        let given = self.manual.as_ref().and_then(|manual| manual.broker.clone());
+        let mut config = given.unwrap_or_else(|| tuning::config(setup, &self.config, node));
+        config.node = node;
         let mut draw = self.randomness.draw(Purpose::Config, node.get(), &[boot, TIGHT_LIMITS]);
         // At its first start a broker must serve the set-up.
         let may_be_tight = setup.tight_limits && self.stage == Stage::Faults && boot > 1;
@@ -390,7 +397,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     /// Replaces a broker. Its node keeps running, so this adds no fault to the plan.
-    fn restart_broker(&mut self, machine: usize) {
+    pub(super) fn restart_broker(&mut self, machine: usize) {
         self.crash_broker(machine);
         self.hold_archives(machine, false);
         self.start_broker(machine);
@@ -421,7 +428,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         self.brokers.as_ref().map(|brokers| brokers.users.history.trails.journeys.clone()).unwrap_or_default()
     }
 
-    fn feed_broker(&mut self, machine: usize, after_ns: u64, input: Input) {
+    pub(super) fn feed_broker(&mut self, machine: usize, after_ns: u64, input: Input) {
         let boot = self.broker_boot(machine);
         self.put_broker_event(after_ns, BrokerEvent::Input { machine, boot, input });
     }

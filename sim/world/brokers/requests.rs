@@ -45,6 +45,16 @@ impl Asker {
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
+    pub(in crate::world) fn asker(&self, machine: usize, id: RequestId) -> Asker {
+        Asker { machine, boot: self.broker_boot(machine), id }
+    }
+
+    pub(in crate::world) fn send_for_broker(&mut self, asker: Asker, to: NodeId, request: NodeRequest) {
+        let to = self.machine_of(to);
+        let event = BrokerEvent::Request { asker, to, request };
+        self.carry_for_broker((asker.machine, to), asker.subject(MessageKind::Request), event);
+    }
+
     /// Returns a node's answer to the broker that asked.
     pub(in crate::world) fn answer_broker(
         &mut self,

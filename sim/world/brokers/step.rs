@@ -7,13 +7,13 @@ use chronon_broker::drain::ServingState;
 use chronon_broker::io::{Effect, Input};
 use chronon_broker::report::Report;
 use chronon_core::kernel::ChrApplication;
+use chronon_core::types::Wall;
 use jiff::tz::TimeZone;
 
-use super::{Asker, BrokerEvent, Brokers, USERS};
+use super::{BrokerEvent, Brokers, USERS};
 use crate::broker::receiver;
 use crate::broker::users::{Stimulus, wall_ms};
 use crate::config::SimZone;
-use crate::env::net::MessageKind;
 use crate::random::Purpose;
 use crate::record::chronicle::{BROKER_DELIVERIES, Hit, Source, count_item, count_reply};
 use crate::record::trace::Entity;
@@ -33,6 +33,12 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             return host.held.push(input);
         }
         let node = machine.node;
+        if let Some((deaf, held)) = self.manual.as_mut().and_then(|manual| manual.deaf.as_mut())
+            && *deaf == node
+            && matches!(input, Input::Reply { .. })
+        {
+            return held.push(input);
+        }
         let entity = Entity::Node(machine.node);
         match &input {
             Input::Status(_) => {
@@ -51,7 +57,11 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
         {
             chronicle.hits.push(Hit { at: self.now, nodes: vec![node], source: Source::Drain });
         }
-        let reading = machine.clock.now(self.now);
+        let mut reading = machine.clock.now(self.now);
+        // As in the server, the broker goes by the time that its node follows.
+        if let Some(held) = machine.process.as_ref().and_then(|process| process.node.held_jump()) {
+            reading.wall = Wall::from_nanos(reading.wall.as_nanos() - held.as_nanos());
+        }
         let lead_ms = (reading.wall.as_nanos() / MILLISECOND) as i64 - wall_ms(self.now);
         users.model.clock_read(self.now, index, lead_ms);
         let (reading, input) = if is_steady { taped_for_broker(reading, input) } else { (reading, input) };
@@ -72,7 +82,9 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
                 effect_words(&effect),
                 format_args!("{node} -> {effect:?}"),
             );
-            self.carry_out_for_broker(index, effect);
+            if let Some(effect) = self.overhear_broker(index, effect) {
+                self.carry_out_for_broker(index, effect);
+            }
         }
         if let Some(due) = sooner {
             self.put_broker_event(due.since(self.now), BrokerEvent::Timeout { machine: index, boot });
@@ -117,11 +129,8 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
             ),
             Effect::Disconnect { call } => self.stimulate(Stimulus::Disconnect(call)),
             Effect::Send { id, to, request, .. } => {
-                let asker = Asker { machine, boot: self.broker_boot(machine), id };
-                let to = self.machine_of(to);
                 self.interrupt_if_due(machine, &request);
-                let event = BrokerEvent::Request { asker, to, request };
-                self.carry_for_broker((machine, to), asker.subject(MessageKind::Request), event);
+                self.send_for_broker(self.asker(machine, id), to, request);
             }
             Effect::Post { id, post } => {
                 let fail_ppm = if may_fail { setup.webhook_fail_ppm } else { 0 };

@@ -29,7 +29,7 @@ pub(super) fn run(cluster: &mut Cluster) -> Result<(), String> {
         }
         2 => {
             set_clocks(cluster, jump_ns);
-            if cluster.machines.len() > 1 {
+            if cluster.nodes().len() > 1 {
                 let node = cluster.any_node();
                 cluster.restart(node);
                 cluster.run_for(SETTLING_NS);
@@ -39,7 +39,7 @@ pub(super) fn run(cluster: &mut Cluster) -> Result<(), String> {
             expect_time(cluster, 0, "after a jump was corrected")
         }
         _ => {
-            cluster.machines.values_mut().for_each(|machine| machine.clock_error_ns = jump_ns);
+            cluster.set_clock_error(jump_ns);
             cluster.nodes().into_iter().for_each(|node| cluster.restart(node));
             cluster.run_for(SETTLING_NS);
             expect_time(cluster, jump_ns, "after a long outage")?;
@@ -53,7 +53,7 @@ pub(super) fn run(cluster: &mut Cluster) -> Result<(), String> {
 }
 
 fn set_clocks(cluster: &mut Cluster, error_ns: i64) {
-    cluster.machines.values_mut().for_each(|machine| machine.clock_error_ns = error_ns);
+    cluster.set_clock_error(error_ns);
     cluster.run_for(SETTLING_NS);
 }
 

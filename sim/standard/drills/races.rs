@@ -157,12 +157,12 @@ fn claim_at_latest_across_a_split(site: &mut Site) -> Result<(), String> {
 /// A node that has restarted leads no group, and must get one.
 fn restart_a_primary(site: &mut Site) -> Result<(), String> {
     let leads = |site: &Site, id: NodeId| {
-        site.cluster.groups.iter().any(|init| site.cluster.machines[&id].node.leader(init.group) == Some(id))
+        site.cluster.groups.iter().any(|init| site.cluster.node(id).leader(init.group) == Some(id))
     };
     let node = site.cluster.any_node();
-    site.cluster.machine(node).is_cut_off = true;
+    site.cluster.set_cut_off(node, true);
     site.run_for(5 * SECOND);
-    site.cluster.machine(node).is_cut_off = false;
+    site.cluster.set_cut_off(node, false);
     site.restart(node);
     site.run_for(5 * SECOND);
     site.run_until("a restarted node to lead a group", |site| leads(site, node))
@@ -172,7 +172,7 @@ fn restart_a_primary(site: &mut Site) -> Result<(), String> {
 fn fill_the_budget(site: &mut Site) -> Result<(), String> {
     let node = site.cluster.any_node();
     let large = |index| EventData { payload: vec![0; 1000].into(), ..order(index) };
-    site.buffers.publishes = 4000;
+    site.cluster.world.manual().broker.as_mut().expect("a site has brokers").buffers.publishes = 4000;
     site.restart(node);
     site.create_topic(TOPIC, 1)?;
     site.publish(TOPIC, large(EVENTS))?;

@@ -76,11 +76,11 @@ fn recreate_unnoticed(site: &mut Site, create: &CreateLog) -> Result<(), String>
     expect_end(site, 1)?;
     if gateways.len() > 1 {
         site.gateways.retain(|gateway| *gateway != laggard);
-        site.cluster.machine(laggard).is_cut_off = true;
+        site.cluster.set_cut_off(laggard, true);
     }
     site.call(&DeleteTopic { topic: LOG.to_owned() })?;
     site.call(create)?.map_err(|error| error.to_string())?;
-    site.cluster.machine(laggard).is_cut_off = false;
+    site.cluster.set_cut_off(laggard, false);
     expect_end(site, 0)
 }
 

@@ -45,7 +45,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
 
     let lost = site.majority_of_only(victim.group)?;
     site.gateways.retain(|node| !lost.contains(node));
-    lost.iter().for_each(|node| site.cluster.machine(*node).is_cut_off = true);
+    lost.iter().for_each(|node| site.cluster.set_cut_off(*node, true));
     site.run_for(6 * SECOND);
     let accepted = |replaced, left_out: &[i32]| Outcome::Accepted { replaced, left_out: left_out.to_vec() };
     let cases = [

@@ -9,7 +9,7 @@ use chronon_core::node::{
 use chronon_core::types::{EntryHeader, Epoch, GroupId, MembershipChange, NodeId, Op};
 use chronon_db::placement::Members;
 
-use super::cluster::{Cluster, Machine, RECOVERY_NS, TICK_NS};
+use super::cluster::{Cluster, RECOVERY_NS, TICK_NS};
 use crate::time::MILLISECOND;
 
 /// A try is cheap, and its races are rare.
@@ -18,11 +18,12 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
 }
 
 fn try_once(seed: u64) -> Result<(), String> {
-    let cluster = &mut Cluster::new(seed, &[3, 3, 4, 5], &["catalog"]);
+    let cluster = &mut Cluster::new(seed, &[3, 3, 4, 5]);
     cluster.write(RECOVERY_NS).ok_or("a new group to commit")?;
     let has_learner = cluster.init.voters.len() > 3 && seed % 2 == 1;
     let learner = has_learner.then(|| demote_a_voter(cluster)).transpose()?;
-    cluster.loss_percent = *cluster.draw.pick(&[0, 5, 20]);
+    let loss_percent = *cluster.draw.pick(&[0, 5, 20]);
+    cluster.set_loss_percent(loss_percent);
     let mut acknowledged: Vec<EntryHeader> =
         (0..cluster.draw.between(1, 12)).filter_map(|_| write_under_a_fault(cluster)).collect();
 
@@ -37,8 +38,8 @@ fn try_once(seed: u64) -> Result<(), String> {
         acknowledged.extend(write_without(cluster, &survivors));
     }
     let placed = Members { epoch: last_epoch(cluster), voters, learners: Vec::from_iter(learner) };
-    cluster.machines.retain(|node, _| !lost.contains(node));
-    cluster.machines.values_mut().for_each(|machine| machine.is_cut_off = false);
+    lost.iter().for_each(|node| cluster.world.destroy(*node));
+    cluster.reconnect_all();
     let mut owed: Vec<EntryHeader> = survivors.iter().flat_map(|node| cluster.committed(*node)).collect();
     // Every majority of an even number of voters includes one of the other half.
     if 2 * lost.len() as u64 == size {
@@ -49,7 +50,7 @@ fn try_once(seed: u64) -> Result<(), String> {
     // Without a placement map, nobody knows the epochs that only the lost nodes have entered.
     let epoch = if is_placed { placed.epoch } else { last_epoch(cluster) };
     rebuild(cluster, &lost, is_placed.then_some(&placed))?;
-    cluster.loss_percent = 0;
+    cluster.set_loss_percent(0);
     let restarted = cluster.any_node();
     cluster.restart(restarted);
     owed.push(cluster.write(RECOVERY_NS).ok_or("the rebuilt group to commit, but it does not")?);
@@ -60,7 +61,7 @@ fn try_once(seed: u64) -> Result<(), String> {
         if let Some(missing) = owed.iter().find(|header| !log.contains(header)) {
             return Err(format!("node {node} to keep the committed op {}, but it lacks it", missing.op()));
         }
-        let membership = cluster.machines[&node].node.membership(cluster.init.group);
+        let membership = cluster.node(node).membership(cluster.init.group);
         if membership.is_none_or(|members| members.epoch <= epoch || !members.members().eq(survivors.clone()))
         {
             return Err(format!(
@@ -73,24 +74,23 @@ fn try_once(seed: u64) -> Result<(), String> {
 
 /// Lets the others get ahead of the survivors, who still hear their heartbeats and digests.
 fn write_without(cluster: &mut Cluster, survivors: &[NodeId]) -> Vec<EntryHeader> {
-    cluster.machines.values_mut().for_each(|machine| machine.is_cut_off = false);
+    cluster.reconnect_all();
     let mut acknowledged = Vec::new();
     for node in survivors {
         // Each one stops at another op.
-        cluster.isolated.insert((*node, cluster.init.group));
+        cluster.world.manual().isolated.insert((*node, cluster.init.group));
         for _ in 0..cluster.draw.between(1, 3) {
             acknowledged.extend(cluster.write(1500 * MILLISECOND));
             let pause_ms = *cluster.draw.pick(&[0, 1100]);
             cluster.run_for(pause_ms * MILLISECOND);
         }
     }
-    cluster.isolated.clear();
+    cluster.world.manual().isolated.clear();
     acknowledged
 }
 
 fn last_epoch(cluster: &Cluster) -> Epoch {
-    let memberships =
-        cluster.machines.values().filter_map(|machine| machine.node.membership(cluster.init.group));
+    let memberships = cluster.running().filter_map(|node| node.membership(cluster.init.group));
     memberships.map(|membership| membership.epoch).max().unwrap_or_default()
 }
 
@@ -98,15 +98,18 @@ fn last_epoch(cluster: &Cluster) -> Epoch {
 fn demote_a_voter(cluster: &mut Cluster) -> Result<NodeId, String> {
     let node = cluster.any_node();
     let group = cluster.init.group;
-    let is_learner = |machine: &Machine| {
-        machine.node.membership(group).is_some_and(|membership| membership.learners.contains(&node))
-    };
     for _ in 0..ROUNDS_MAX {
-        if cluster.machines.values().all(is_learner) {
+        if cluster
+            .running()
+            .all(|other| other.membership(group).is_some_and(|known| known.learners.contains(&node)))
+        {
             return Ok(node);
         }
-        let mut memberships = cluster.machines.values().filter_map(|machine| machine.node.membership(group));
-        let change = if memberships.all(|membership| membership.voters.contains(&node)) {
+        let is_voter = cluster
+            .running()
+            .filter_map(|other| other.membership(group))
+            .all(|known| known.voters.contains(&node));
+        let change = if is_voter {
             MembershipChange::Remove { node }
         } else {
             MembershipChange::AddLearner { node, address: String::new() }
@@ -126,7 +129,7 @@ fn write_under_a_fault(cluster: &mut Cluster) -> Option<EntryHeader> {
     let node = cluster.any_node();
     match cluster.draw.below(6) {
         0 => cluster.restart(node),
-        1 | 2 => cluster.machine(node).is_cut_off ^= true,
+        1 | 2 => cluster.set_cut_off(node, !cluster.is_cut_off(node)),
         3 => {
             // This learner never runs. Its entry ends an epoch.
             let learner = NodeId::new(cluster.draw.between(10, 13));
@@ -134,7 +137,7 @@ fn write_under_a_fault(cluster: &mut Cluster) -> Option<EntryHeader> {
         }
         _ => {}
     }
-    let timeout_ms = *cluster.draw.pick(&[10, 20, 30, 300, 1500]);
+    let timeout_ms = *cluster.draw.pick(&[4, 8, 12, 300, 1500]);
     cluster.write(timeout_ms * MILLISECOND)
 }
 

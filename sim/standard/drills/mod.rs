@@ -1,4 +1,4 @@
-//! Drills of disasters, each on a small cluster of its own with a lossy network and restarts.
+//! Drills of disasters, each in a small world that it drives by hand.
 //!
 //! A rebuild loses commits on purpose, which the oracles of a whole run must never allow. A held clock jump needs
 //! clocks whose every move is known, and the limit of webhook origins needs more topics than a whole run can afford.
@@ -14,6 +14,7 @@ mod kafka_habits;
 mod late_group;
 mod limits;
 mod lost_majority;
+mod overlaps;
 mod partial_outage;
 mod races;
 mod rebuild;
@@ -24,27 +25,27 @@ mod whole_topic;
 mod wrong_boot;
 
 use self::cluster::Cluster;
-use super::Violation;
+use crate::oracle::{Counts, Violation};
 
 /// The invariant of a drill, and what it has expected in vain.
 type Outcome = (&'static str, Result<(), String>);
 
-/// Runs the drills of this seed, and returns the invariants that they have checked.
-pub(crate) fn run(seed: u64) -> Result<Vec<&'static str>, Violation> {
+/// Runs the drills of this seed, and returns their checks.
+pub(super) fn run(seed: u64) -> Result<Counts, Violation> {
     let limits = seed.is_multiple_of(LIMITS_EVERY).then(|| ("LimitsExact", limits::run(seed)));
-    let judge = |(invariant, result): Outcome| {
-        result
-            .map(|()| invariant)
-            .map_err(|what| Violation::new(invariant, format!("in a drill, expected {what}")))
-    };
-    [disaster(seed)].into_iter().chain(limits).chain(short(seed)).map(judge).collect()
+    let mut counts = Counts::default();
+    for (invariant, result) in [disaster(seed)].into_iter().chain(limits).chain([short(seed)]) {
+        result.map_err(|what| Violation::new(invariant, format!("in a drill, expected {what}")))?;
+        counts.add(invariant, 1);
+    }
+    Ok(counts)
 }
 
 fn disaster(seed: u64) -> Outcome {
     match seed % 5 {
         0 => ("RebuildKeeps", rebuild::run(seed)),
         1 if seed.is_multiple_of(2) => ("WebhooksApart", webhook_owners::run(seed)),
-        1 => ("JumpWaits", clocks::run(&mut Cluster::new(seed, &[1, 3], &["catalog"]))),
+        1 => ("JumpWaits", clocks::run(&mut Cluster::new(seed, &[1, 3]))),
         2 if seed % 20 == 2 => ("CancelWins", backlog::cancel(seed)),
         2 if seed % 20 == 7 => ("GroupLimitsHold", backlog::rewind(seed)),
         2 if seed % 20 == 17 => ("NoticeOnce", backlog::restore_notices(seed)),
@@ -58,17 +59,17 @@ fn disaster(seed: u64) -> Outcome {
     }
 }
 
-/// Runs the drill that follows the disaster in some seeds.
-fn short(seed: u64) -> Option<Outcome> {
+/// Runs the drill that follows the disaster.
+fn short(seed: u64) -> Outcome {
     match seed % 20 {
-        0 | 6 | 13 => Some(("GroupLimitsHold", whole_topic::keep_limits(seed))),
-        2 | 8 | 15 => Some(("DedupHolds", whole_topic::keep_ids(seed))),
-        5 | 18 => Some(("ReplyTrue", whole_topic::add_endpoints(seed))),
-        1 | 7 | 12 | 19 => Some(("StepsWait", fan_out::run(seed))),
-        3 | 9 | 10 | 14 | 17 => Some(("ReplyTrue", races::run(seed))),
-        11 => Some(("AdvanceWaits", dev_clock::run(seed))),
-        16 => Some(("CronOnce", full_topic::run(seed))),
-        _ => None,
+        0 | 6 | 13 => ("GroupLimitsHold", whole_topic::keep_limits(seed)),
+        2 | 8 | 15 => ("DedupHolds", whole_topic::keep_ids(seed)),
+        5 | 18 => ("ReplyTrue", whole_topic::add_endpoints(seed)),
+        1 | 7 | 12 | 19 => ("StepsWait", fan_out::run(seed)),
+        3 | 9 | 10 | 14 | 17 => ("ReplyTrue", races::run(seed)),
+        11 => ("AdvanceWaits", dev_clock::run(seed)),
+        16 => ("CronOnce", full_topic::run(seed)),
+        _ => ("RetryAfterRests", overlaps::run(seed)),
     }
 }
 

@@ -7,22 +7,22 @@ use std::time::Duration;
 use chronon_broker::Broker;
 use chronon_broker::api::{
     Backup, BackupRecord, Call, CallId, ChangePlacement, Coverage, CreateTopic, Credential, Delivered,
-    GroupRequest, Item, Publish, Refused, Request, Response, Retry, Settle, Subscribe, WhenFull,
+    GroupRequest, Item, Publish, Refused, Request, Response, Retry, Subscribe, WhenFull,
 };
-use chronon_broker::config::{Buffers, Config, TopicPolicy};
-use chronon_broker::io::{Effect, Input, LocalStatus, NodeReply, NodeRequest, Post, PostOutcome, RequestId};
+use chronon_broker::config::{Config, TopicPolicy};
+use chronon_broker::io::{Effect, Input, NodeRequest, Post, PostId, PostOutcome};
 use chronon_core::collections::sorted::{Order as _, SortedMap};
 use chronon_core::kernel::{ChrApplication, Schema};
-use chronon_core::node::{AdminOp, AdminRequest, Answer, NodeInput, Route};
-use chronon_core::types::{GroupId, NodeId, Wall};
+use chronon_core::types::{GroupId, NodeId};
 use chronon_db::builtin::Builtin;
-use chronon_db::events::{Disposition, Due, EventData, EventName, Published, Settlement, Start, TopicConfig};
+use chronon_db::events::{Disposition, Due, EventData, EventName, Published, Start, TopicConfig};
 use chronon_db::placement::{Change, Map};
-use chronon_status::{PeerReport, StatusReport};
-use jiff::tz::TimeZone;
 
 use super::cluster::{COMMAND_BYTES_MAX, Cluster, RECOVERY_NS, TICK_NS};
+use crate::broker::fields::settle;
+use crate::config::Build;
 use crate::time::{MILLISECOND, SECOND};
+use crate::world::manual::{Heard, Outgoing};
 
 pub(super) struct Site {
     pub cluster: Cluster,
@@ -36,12 +36,8 @@ pub(super) struct Site {
     pub credential: Credential,
     /// The webhooks that were posted, by their idempotency keys. The receiver accepts each.
     pub posts: SortedMap<String, Post>,
-    /// The budgets of the brokers that start from now on.
-    pub buffers: Buffers,
-    brokers: SortedMap<NodeId, Broker>,
-    inputs: VecDeque<(NodeId, Input)>,
-    /// The origin of each request that a node has yet to answer, by its route.
-    askers: SortedMap<u64, (NodeId, RequestId)>,
+    /// The posts that wait for the drill's answer, if the receiver leaves that to it.
+    pub held_posts: Option<Vec<(NodeId, PostId)>>,
     /// The node and the call of each topic's consumer.
     subscriptions: SortedMap<&'static str, Option<(NodeId, CallId)>>,
     /// The call that the drill waits for, and its end.
@@ -50,26 +46,14 @@ pub(super) struct Site {
     doomed: Option<(NodeId, Selector)>,
     /// The commands that are slow to reach their node, and their delay.
     slow_commands: Option<(Selector, u64)>,
-    /// In the order of their arrival.
-    delayed: VecDeque<Delayed>,
-    /// The node whose broker gets no reply for now, and the replies that wait for it.
-    deaf: Option<(NodeId, Vec<Input>)>,
-    mode: Mode,
-    last_number: u64,
-    status_due_ns: u64,
+    /// The slow commands that are under way, each with the time of its arrival, in that order.
+    delayed: VecDeque<(u64, Outgoing)>,
+    last_call: CallId,
+    subscribes_at_ns: u64,
 }
 
 /// Selects commands by their bodies.
 type Selector = fn(&[u8]) -> bool;
-
-/// A slow command that is under way.
-struct Delayed {
-    arrival_ns: u64,
-    sender: NodeId,
-    /// False once the broker that has sent it has stopped.
-    is_awaited: bool,
-    effect: Effect,
-}
 
 #[derive(Clone, Copy, Eq, PartialEq)]
 enum Mode {
@@ -105,45 +89,49 @@ impl Site {
     }
 
     fn start_in(mode: Mode, seed: u64, sizes: &[u64]) -> Result<Self, String> {
-        let cluster = Cluster::new(seed, sizes, &["catalog", "events", "events"]);
+        let (mut setup, draw) = Cluster::draw_setup(seed, sizes, &["catalog", "events", "events"]);
+        let schema = if let Mode::Upgrading(schema) = mode { schema } else { Builtin::SCHEMA };
+        if schema < Builtin::SCHEMA {
+            setup.build = Build::Previous;
+        }
+        let mut config = Config::new(setup.nodes[0], setup.groups.clone(), TopicPolicy::default());
+        config.timeouts.survey = Duration::from_secs(1);
+        config.timeouts.member_lease = Duration::from_secs(4);
+        config.limits.batch_bytes = COMMAND_BYTES_MAX / 2;
+        config.clock_ahead = (mode == Mode::Development).then_some(Duration::ZERO);
+        let cluster = Cluster::start(setup, draw, Some(config));
         let mut site = Self {
             gateways: cluster.nodes(),
             cluster,
             deliveries: Vec::new(),
             credential: Credential::None,
             posts: SortedMap::new(),
+            held_posts: None,
             streams: SortedMap::new(),
-            buffers: Buffers::default(),
-            brokers: SortedMap::new(),
-            inputs: VecDeque::new(),
-            askers: SortedMap::new(),
             subscriptions: SortedMap::new(),
             awaited: (CallId(0), None),
             doomed: None,
             slow_commands: None,
             delayed: VecDeque::new(),
-            deaf: None,
-            mode,
-            last_number: 0,
-            status_due_ns: 0,
+            last_call: CallId(0),
+            subscribes_at_ns: 0,
         };
         // A new cluster needs only a quorum.
         let has_latecomer = mode == Mode::Production && site.gateways.len() > 2 && seed.is_multiple_of(7);
         let latecomer = has_latecomer.then(|| site.cluster.any_node());
-        latecomer.iter().for_each(|node| site.cluster.machine(*node).is_cut_off = true);
-        site.cluster.nodes().into_iter().for_each(|node| site.start_broker(node));
-        let schema = if let Mode::Upgrading(schema) = mode { schema } else { Builtin::SCHEMA };
+        latecomer.iter().for_each(|node| site.cluster.set_cut_off(*node, true));
         site.await_schema(schema)?;
-        latecomer.iter().for_each(|node| site.cluster.machine(*node).is_cut_off = false);
+        latecomer.iter().for_each(|node| site.cluster.set_cut_off(*node, false));
         site.await_schema(schema)?;
         Ok(site)
     }
 
     fn await_schema(&mut self, schema: Schema) -> Result<(), String> {
         self.run_until("all groups to activate the newest schema", |site| {
-            let reachable = site.cluster.machines.values().filter(|machine| !machine.is_cut_off);
-            let mut statuses = reachable.flat_map(|machine| {
-                site.cluster.groups.iter().map(|init| machine.node.group_status(init.group))
+            let cluster = &site.cluster;
+            let reachable = cluster.nodes().into_iter().filter(|id| !cluster.is_cut_off(*id));
+            let mut statuses = reachable.flat_map(|id| {
+                cluster.groups.iter().map(move |init| cluster.node(id).group_status(init.group))
             });
             statuses.all(|status| status.is_some_and(|status| status.schema == schema))
         })
@@ -169,20 +157,20 @@ impl Site {
     }
 
     pub(super) fn restart(&mut self, node: NodeId) {
-        self.stop_broker(node);
+        self.lose_calls_at(node);
         self.cluster.restart(node);
-        self.start_broker(node);
     }
 
     pub(super) fn destroy(&mut self, node: NodeId) {
-        self.stop_broker(node);
-        self.cluster.machines.remove(&node);
+        self.lose_calls_at(node);
+        self.cluster.world.destroy(node);
         self.gateways.retain(|gateway| *gateway != node);
     }
 
     /// Returns the newest placement map that a broker knows.
     pub(super) fn map(&self) -> Arc<Map> {
-        let maps = self.brokers.values().filter_map(Broker::placement_map);
+        let brokers = self.cluster.nodes().into_iter().filter_map(|node| self.cluster.world.broker(node));
+        let maps = brokers.filter_map(Broker::placement_map);
         maps.max_by_key(|map| map.version).cloned().unwrap_or_default()
     }
 
@@ -226,7 +214,7 @@ impl Site {
                 return ending;
             }
         }
-        self.inputs.push_back((node, Input::Cancel { call }));
+        self.cluster.world.tell_broker(node, Input::Cancel { call });
         (Err(Refused::Unavailable("the client has given up".to_owned())), Vec::new())
     }
 
@@ -253,23 +241,23 @@ impl Site {
     }
 
     pub(super) fn has_delayed(&self, selects: Selector) -> bool {
-        self.delayed.iter().any(|delayed| is_selected(&delayed.effect, selects))
+        self.delayed.iter().any(|(_, outgoing)| is_selected(outgoing, selects))
     }
 
     /// Lets the selected commands that are under way arrive at the next tick.
     pub(super) fn hasten_delayed(&mut self, selects: Selector) {
-        let selected = self.delayed.iter_mut().filter(|delayed| is_selected(&delayed.effect, selects));
-        selected.for_each(|delayed| delayed.arrival_ns = 0);
-        self.delayed.make_contiguous().order_by_key(|delayed| delayed.arrival_ns);
+        let selected = self.delayed.iter_mut().filter(|(_, outgoing)| is_selected(outgoing, selects));
+        selected.for_each(|(arrival_ns, _)| *arrival_ns = 0);
+        self.delayed.make_contiguous().order_by_key(|(arrival_ns, _)| *arrival_ns);
     }
 
     pub(super) fn hold_replies(&mut self, node: NodeId) {
-        self.deaf = Some((node, Vec::new()));
+        self.cluster.world.manual().deaf = Some((node, Vec::new()));
     }
 
     pub(super) fn release_replies(&mut self) {
-        let (node, replies) = self.deaf.take().expect("replies are held");
-        self.inputs.extend(replies.into_iter().map(|reply| (node, reply)));
+        let (node, replies) = self.cluster.world.manual().deaf.take().expect("replies are held");
+        replies.into_iter().for_each(|reply| self.cluster.world.tell_broker(node, reply));
     }
 
     pub(super) fn has_succeeded(&self, call: CallId) -> bool {
@@ -278,7 +266,7 @@ impl Site {
 
     /// Returns the time of the first gateway's clock.
     pub(super) fn wall_ms(&self) -> i64 {
-        (self.cluster.clocks(self.gateways[0]).wall.as_nanos() / MILLISECOND) as i64
+        (self.cluster.world.clocks(self.gateways[0]).wall.as_nanos() / MILLISECOND) as i64
     }
 
     /// Like [`Self::try_call`], for a call whose outcome the drill does not rely on.
@@ -357,53 +345,28 @@ impl Site {
         })
     }
 
-    fn start_broker(&mut self, node: NodeId) {
-        let mut config = Config::new(node, self.cluster.groups.clone(), TopicPolicy::default());
-        config.buffers = self.buffers;
-        config.timeouts.survey = Duration::from_secs(1);
-        config.timeouts.member_lease = Duration::from_secs(4);
-        config.limits.batch_bytes = COMMAND_BYTES_MAX / 2;
-        config.clock_ahead = (self.mode == Mode::Development).then_some(Duration::ZERO);
-        let entropy = std::array::from_fn(|_| self.cluster.draw.word() as u8);
-        self.brokers.insert(node, Broker::new(config, entropy).expect("the cluster has event groups"));
-    }
-
-    fn stop_broker(&mut self, node: NodeId) {
-        self.brokers.remove(&node);
-        self.inputs.retain(|(receiver, _)| *receiver != node);
-        self.askers.retain(|_, (asker, _)| *asker != node);
-        self.delayed.iter_mut().for_each(|delayed| delayed.is_awaited &= delayed.sender != node);
+    /// Takes the last effects of a broker that is about to stop, and ends its subscriptions.
+    fn lose_calls_at(&mut self, node: NodeId) {
+        self.take_effects();
         for subscription in self.subscriptions.values_mut() {
             subscription.take_if(|(server, _)| *server == node);
         }
     }
 
     fn tick(&mut self) {
-        self.cluster.run_for(TICK_NS);
         let now_ns = self.cluster.true_time_ns();
-        while let Some(delayed) = self.delayed.pop_front_if(|delayed| delayed.arrival_ns <= now_ns) {
-            match delayed.effect {
-                Effect::Send { to, request: NodeRequest::Command(request), .. } if !delayed.is_awaited => {
-                    self.last_number += 1;
-                    self.cluster.step(to, NodeInput::Client { route: Route(self.last_number), request });
-                }
-                effect => self.carry_out(delayed.sender, effect),
-            }
+        while let Some((_, outgoing)) = self.delayed.pop_front_if(|(arrival_ns, _)| *arrival_ns <= now_ns) {
+            self.cluster.world.pass_on(outgoing);
         }
-        if self.cluster.true_time_ns() >= self.status_due_ns {
-            self.status_due_ns = self.cluster.true_time_ns() + 100 * MILLISECOND;
-            for node in self.cluster.nodes() {
-                self.inputs.push_back((node, Input::Status(Box::new(self.status(node)))));
-            }
+        if now_ns >= self.subscribes_at_ns {
+            self.subscribes_at_ns = now_ns + 100 * MILLISECOND;
             self.subscribe_again();
         }
-        self.feed_brokers();
-        for (node, broker) in self.brokers.iter() {
-            if broker.deadline().is_some_and(|at| at <= self.cluster.clocks(*node).monotonic) {
-                self.inputs.push_back((*node, Input::Timeout));
-            }
+        let end = self.cluster.world.now().after(TICK_NS);
+        self.take_effects();
+        while self.cluster.run_to_effect(end) {
+            self.take_effects();
         }
-        self.feed_brokers();
     }
 
     fn subscribe_again(&mut self) {
@@ -416,112 +379,74 @@ impl Site {
     }
 
     fn begin_call(&mut self, node: NodeId, request: Request) -> CallId {
-        self.last_number += 1;
-        let call = CallId(self.last_number);
-        self.inputs.push_back((node, Input::Call { call, credential: self.credential.clone(), request }));
+        self.last_call.0 += 1;
+        let call = self.last_call;
+        self.cluster
+            .world
+            .tell_broker(node, Input::Call { call, credential: self.credential.clone(), request });
         call
     }
 
-    fn feed_brokers(&mut self) {
-        let mut effects = Vec::new();
-        loop {
-            for (Route(route), reply) in std::mem::take(&mut self.cluster.replies) {
-                let Some((node, id)) = self.askers.remove(&route) else { continue };
-                let input = Input::Reply { id, reply: Ok(reply) };
-                match &mut self.deaf {
-                    Some((deaf, held)) if *deaf == node => held.push(input),
-                    _ => self.inputs.push_back((node, input)),
-                }
-            }
-            let Some((node, input)) = self.inputs.pop_front() else { return };
-            // As in the server, the broker goes by the time that its node follows.
-            let mut now = self.cluster.clocks(node);
-            let held_ns = self.cluster.machines[&node].node.held_jump().unwrap_or_default().as_nanos();
-            now.wall = Wall::from_nanos(now.wall.as_nanos() - held_ns);
-            self.brokers.get_mut(&node).expect("a stopped broker has no input").step(
-                now,
-                input,
-                &mut effects,
-            );
-            let is_fatal = |(doomed, selects): &mut (NodeId, Selector)| {
-                *doomed == node && effects.iter().any(|effect| is_selected(effect, *selects))
-            };
-            let crashes = self.doomed.take_if(is_fatal).is_some();
-            for effect in effects.drain(..) {
-                match self.slow_commands.filter(|(selects, _)| is_selected(&effect, *selects)) {
-                    Some((_, delay_ns)) => {
-                        let arrival_ns = self.cluster.true_time_ns() + delay_ns;
-                        let place = self.delayed.partition_point(|other| other.arrival_ns <= arrival_ns);
-                        self.delayed
-                            .insert(place, Delayed { arrival_ns, sender: node, is_awaited: true, effect });
-                    }
-                    None => self.carry_out(node, effect),
-                }
-            }
-            if crashes {
-                self.stop_broker(node);
-                self.start_broker(node);
+    fn take_effects(&mut self) {
+        while let Some(heard) = self.cluster.of_brokers.pop_front() {
+            match heard {
+                Heard::Broker(node, effect) => self.take(node, effect),
+                Heard::Request(outgoing) => self.send(outgoing),
+                Heard::Node(..) => unreachable!("the cluster takes the answers of nodes"),
             }
         }
     }
 
-    fn carry_out(&mut self, node: NodeId, effect: Effect) {
+    fn send(&mut self, outgoing: Outgoing) {
+        let is_fatal = |(node, selects): &mut (NodeId, Selector)| {
+            *node == outgoing.from && is_selected(&outgoing, *selects)
+        };
+        let doomed = self.doomed.take_if(is_fatal);
+        match self.slow_commands {
+            Some((selects, delay_ns)) if is_selected(&outgoing, selects) => {
+                let arrival_ns = self.cluster.true_time_ns() + delay_ns;
+                let place = self.delayed.partition_point(|(other_ns, _)| *other_ns <= arrival_ns);
+                self.delayed.insert(place, (arrival_ns, outgoing));
+            }
+            _ => self.cluster.world.pass_on(outgoing),
+        }
+        if let Some((node, _)) = doomed {
+            self.lose_calls_at(node);
+            self.cluster.world.replace_broker(node);
+        }
+    }
+
+    fn take(&mut self, node: NodeId, effect: Effect) {
         if let Effect::Item { call, bytes: bytes @ 1.., .. }
         | Effect::Respond { call, bytes: bytes @ 1.., .. }
         | Effect::RespondInPart { call, bytes: bytes @ 1.., .. } = effect
         {
-            self.inputs.push_back((node, Input::Consumed { call, bytes }));
+            self.cluster.world.tell_broker(node, Input::Consumed { call, bytes });
         }
         match effect {
             Effect::Item { item: Item::Deliveries(deliveries), .. } => {
-                deliveries.into_iter().for_each(|delivered| self.receive(node, delivered))
-            }
-            Effect::Respond { call, result, .. } => self.end_call(call, (result, Vec::new())),
-            Effect::RespondInPart { call, response, left_out, .. } => {
-                self.end_call(call, (Ok(response), left_out))
-            }
-            Effect::Send { id, to, request, .. } => self.send(node, id, to, request),
-            Effect::HoldArchives(is_held) => self.cluster.machine(node).node.hold_archives(is_held),
-            Effect::Assign { assignment, .. } => self.cluster.machine(node).node.assign(*assignment),
-            Effect::LoadZone { name } => {
-                self.inputs.push_back((node, Input::Zone { name, zone: Ok(TimeZone::UTC) }))
+                for delivered in deliveries {
+                    self.begin_call(node, settle(&delivered, Disposition::Ack));
+                    self.deliveries.push((self.cluster.true_time_ns(), delivered));
+                }
             }
             Effect::Item { call, item, .. } => {
                 if let Some(stream) = self.streams.get_mut(&call) {
                     stream.items.push(item);
                 }
             }
-            Effect::Serving(_) | Effect::Report(_) => {}
-            Effect::Object { .. } => panic!("the broker of a drill has no object storage"),
+            Effect::Respond { call, result, .. } => self.end_call(call, (result, Vec::new())),
+            Effect::RespondInPart { call, response, left_out, .. } => {
+                self.end_call(call, (Ok(response), left_out))
+            }
+            Effect::Post { id, .. } if let Some(held) = &mut self.held_posts => held.push((node, id)),
             Effect::Post { id, post } => {
                 self.posts.insert(post.key.clone(), *post);
-                self.inputs
-                    .push_back((node, Input::Posted { id, outcome: PostOutcome::Accepted { status: 200 } }));
+                let outcome = PostOutcome::Accepted { status: 200 };
+                self.cluster.world.tell_broker(node, Input::Posted { id, outcome });
             }
-            Effect::SetClockAhead(ahead) => {
-                self.cluster.ahead_ns =
-                    ahead.as_nanos().try_into().expect("an advance has a limit of 100 years")
-            }
-            Effect::Disconnect { .. } | Effect::Drained => {
-                panic!("no call of a drill causes {effect:?}")
-            }
+            other => unreachable!("the world carries out {other:?}"),
         }
-    }
-
-    fn receive(&mut self, node: NodeId, delivered: Delivered) {
-        let grant = delivered.delivery.grant;
-        let attempt = delivered.delivery.attempt;
-        let ack = Settlement { seq: grant.seq, attempt, granted: grant.op, disposition: Disposition::Ack };
-        self.begin_call(
-            node,
-            Settle {
-                membership: (*delivered.membership).clone(),
-                settlements: vec![ack],
-                reports: Vec::new(),
-            }
-            .into(),
-        );
-        self.deliveries.push((self.cluster.true_time_ns(), delivered));
     }
 
     fn end_call(&mut self, call: CallId, ending: Ending) {
@@ -534,63 +459,10 @@ impl Site {
             stream.ending = Some(ending);
         }
     }
-
-    fn send(&mut self, from: NodeId, id: RequestId, to: NodeId, request: NodeRequest) {
-        let Some(machine) = self.cluster.machines.get(&to).filter(|_| self.cluster.is_linked(from, to))
-        else {
-            return self
-                .inputs
-                .push_back((from, Input::Reply { id, reply: Err("no connection".to_owned()) }));
-        };
-        self.last_number += 1;
-        let route = Route(self.last_number);
-        self.askers.insert(route.0, (from, id));
-        let input = match request {
-            NodeRequest::Command(request) => NodeInput::Client { route, request },
-            NodeRequest::Query(query) => NodeInput::Query { route, query },
-            NodeRequest::LookUp { group, sought } => NodeInput::LookUp { route, group, sought },
-            NodeRequest::Admin(AdminRequest { deed: AdminOp::Activate(schema), .. }) if matches!(self.mode, Mode::Upgrading(known) if known < schema) =>
-            {
-                let why = "a member runs an earlier version".to_owned();
-                return self.cluster.replies.push((route, NodeReply::Answer(Answer::Declined { why })));
-            }
-            NodeRequest::Admin(order) => NodeInput::Order { route, order },
-            NodeRequest::AdminIn(epoch, order) => match machine.node.refusal_of(&order, Some(epoch)) {
-                Some(answer) => return self.cluster.replies.push((route, NodeReply::Answer(answer))),
-                None => NodeInput::Order { route, order },
-            },
-            NodeRequest::Status => {
-                let report = Box::new(self.status(to).report);
-                return self.cluster.replies.push((route, NodeReply::Status(report)));
-            }
-        };
-        self.cluster.step(to, input);
-    }
-
-    fn status(&self, id: NodeId) -> LocalStatus {
-        let node = &self.cluster.machines[&id].node;
-        let nodes = self.cluster.init.voters.clone();
-        let peers = nodes.iter().filter(|peer| **peer != id).map(|peer| PeerReport {
-            node: peer.get(),
-            linked: self.cluster.is_linked(id, *peer),
-            requests: None,
-        });
-        let report = StatusReport::of(self.cluster.init.cluster, id, node, peers.collect());
-        let groups = report.groups.iter().map(|group| GroupId::new(group.group));
-        LocalStatus {
-            pinned: groups.clone().filter_map(|group| Some((group, node.pinned_archive(group)?))).collect(),
-            protocols: groups.filter_map(|group| Some((group, node.protocol(group)?))).collect(),
-            assignment: node.assignment_version(),
-            addresses: Vec::new(),
-            broker_resets: node.broker_resets(),
-            nodes,
-            report,
-        }
-    }
 }
 
-fn is_selected(effect: &Effect, selects: Selector) -> bool {
-    matches!(effect, Effect::Send { request: NodeRequest::Command(request), .. } if selects(request.command.body.as_slice()))
+fn is_selected(outgoing: &Outgoing, selects: Selector) -> bool {
+    matches!(&outgoing.request, NodeRequest::Command(request) if selects(request.command.body.as_slice()))
 }
 
 pub(super) fn has_text(body: &[u8], text: &str) -> bool {

@@ -36,7 +36,7 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     // This one never ends, and has to go on while the partition that it has left is down.
     let steady = [(); 2].map(|()| steady_schedule(site));
     site.call(&steady[0])?;
-    site.cluster.machines.values_mut().for_each(|machine| machine.clock_error_ns = jump_ns);
+    site.cluster.set_clock_error(jump_ns);
     site.cluster.nodes().into_iter().for_each(|node| site.restart(node));
     site.run_for(SETTLING_NS);
     site.publish(TOPIC, event("at the wrong time", 0))?;
@@ -89,7 +89,7 @@ fn expect_steady_in_outage(site: &mut Site) -> Result<(), String> {
     let groups = topics[0].partitions.iter().map(|state| state.partition.group);
     for group in groups.filter(|group| *group != own_group) {
         let replicas = site.cluster.nodes().into_iter().map(|node| (node, group));
-        site.cluster.isolated.extend(replicas);
+        site.cluster.world.manual().isolated.extend(replicas);
     }
     let wanted_count = event_count(site, STEADY) + OUTAGE_OCCURRENCES;
     site.run_until("a schedule to go on while another partition is down", |site| {
@@ -135,7 +135,7 @@ fn steady_schedule(site: &mut Site) -> SetSchedule {
 }
 
 fn set_clocks(site: &mut Site, error_ns: i64) {
-    site.cluster.machines.values_mut().for_each(|machine| machine.clock_error_ns = error_ns);
+    site.cluster.set_clock_error(error_ns);
     site.run_for(SETTLING_NS);
 }
 

@@ -55,8 +55,8 @@ pub(super) fn run(seed: u64) -> Result<(), String> {
     drill.work_in_vain(if victim.is_some() { 30..=40 } else { 1..=12 });
     let lost_number = drill.last_transaction();
     lost.iter().for_each(|node| drill.site.destroy(*node));
-    drill.site.cluster.isolated.clear();
-    drill.site.cluster.machines.values_mut().for_each(|machine| machine.is_cut_off = false);
+    drill.site.cluster.world.manual().isolated.clear();
+    drill.site.cluster.reconnect_all();
     drill.site.gateways = drill.site.cluster.nodes();
     drill.site.run_for(4 * SECOND);
     drill.expect_partial_answers(&map, &lost, &source_groups)?;
@@ -202,12 +202,12 @@ impl Drill {
                 .map(|_| survivors.remove(cluster.draw.below(survivors.len() as u64) as usize)),
         );
         if cluster.draw.below(4) == 0 {
-            survivors.iter().for_each(|node| cluster.machine(*node).is_cut_off = true);
+            survivors.iter().for_each(|node| cluster.set_cut_off(*node, true));
             self.site.gateways.retain(|node| !survivors.contains(node));
         }
         for init in &cluster.groups {
             if init.group == victim.group || cluster.draw.below(4) == 0 {
-                cluster.isolated.extend(survivors.iter().map(|node| (*node, init.group)));
+                cluster.world.manual().isolated.extend(survivors.iter().map(|node| (*node, init.group)));
             }
         }
         lost
@@ -378,7 +378,7 @@ impl Drill {
     /// Returns the highest number that a replica of the catalog has given to a transaction.
     fn last_transaction(&self) -> u64 {
         let cluster = &self.site.cluster;
-        let states = cluster.machines.values().filter_map(|machine| machine.node.state(cluster.init.group));
+        let states = cluster.running().filter_map(|node| node.state(cluster.init.group)?.builtin());
         let number =
             |state| match ask(state, BuiltinQuery::coordinator(&CoordinatorQuery::Summary)).coordinator() {
                 Some(Ok(CoordinatorAnswer::Summary(summary))) => summary.last_transaction,

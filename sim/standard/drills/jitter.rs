@@ -94,7 +94,7 @@ pub(super) fn instant_of(delivered: &Delivered) -> Option<i64> {
 /// Runs until just after the next instant of the schedule.
 fn await_instant(site: &mut Site) {
     let period_ns = PERIOD_MS * MILLISECOND;
-    let wall_ns = site.cluster.clocks(site.gateways[0]).wall.as_nanos();
+    let wall_ns = site.cluster.world.clocks(site.gateways[0]).wall.as_nanos();
     site.run_for(period_ns - wall_ns % period_ns + 50 * MILLISECOND);
 }
 

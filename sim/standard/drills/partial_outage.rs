@@ -339,7 +339,7 @@ impl Drill {
 
     fn set_cut_off(&mut self, nodes: &[NodeId], is_cut_off: bool) {
         for node in nodes {
-            self.site.cluster.machine(*node).is_cut_off = is_cut_off;
+            self.site.cluster.set_cut_off(*node, is_cut_off);
         }
     }
 
