@@ -459,6 +459,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "under placement, a node deletes the replicas and archives of the consensus groups that it has \
          left (SpaceReturned checks the groups that it holds)",
     ),
+    (
+        "MoveChosen",
+        "placement moves a replica to a working node, in a zone with the fewest of its group's voters",
+    ),
     ("ZonesApart", "after the faults, a group's voters are in as many zones as possible"),
     ("AcknowledgedRead", "every record of an acknowledged batch is read, unless its topic may remove it"),
     (

@@ -51,6 +51,7 @@ mod descriptions;
 pub(crate) mod event_fates;
 mod kernel;
 mod linearizability;
+pub(crate) mod placement_mix;
 pub(crate) mod prose;
 mod simple;
 pub(crate) mod slices;

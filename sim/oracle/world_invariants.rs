@@ -59,6 +59,7 @@ pub(crate) const OF_THE_WORLD: &[&str] = &[
     "LoansHold",
     "LogCost",
     "LogStartJustified",
+    "MoveChosen",
     "NeverPanics",
     "NoWriteCycle",
     "NodeChangeHolds",

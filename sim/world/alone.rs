@@ -1,7 +1,7 @@
 //! Runs the mixes and the drills of a run, which need no part of its own world.
 
 use crate::config::Setup;
-use crate::oracle::{Counts, Violation, coordinator, event_fates};
+use crate::oracle::{Counts, Violation, coordinator, event_fates, placement_mix};
 use crate::random::{Purpose, Randomness};
 
 /// Returns the checks that they have made, or the first violation.
@@ -19,6 +19,7 @@ pub(super) fn run(
         counts.add("SnapshotRestores", compared.snapshots);
         counts.add("RowsLeave", compared.freezes);
         counts.add(coordinator::INVARIANT, coordinator::run_mix(seed)?);
+        counts.merge(&placement_mix::run_mix(seed)?);
     }
     for index in 0..setup.drills {
         // The kept seeds name their drill by the seed of the run.
