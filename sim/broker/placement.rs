@@ -1,15 +1,12 @@
-//! The oracles for placement. They execute the catalog's log to learn the groups and the operator's
+//! The oracles for placement. They read the catalog to learn the groups and the operator's
 //! settings, and judge the controller by the memberships that replicas enter and the replicas on disks.
 
 use std::sync::Arc;
 
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::kernel::Executor;
 use chronon_core::node::{GroupStatus, Role};
-use chronon_core::types::{
-    Entry, Epoch, GroupId, GroupInit, Membership, NODE_REPLICAS_MAX, NoMarks, NodeId, Protocol,
-};
-use chronon_db::builtin::{Builtin, BuiltinState};
+use chronon_core::types::{Epoch, GroupId, GroupInit, Membership, NODE_REPLICAS_MAX, NodeId, Protocol};
+use chronon_db::builtin::BuiltinState;
 use chronon_db::placement::{Map, MapQuery, MapView, NodeState, Usage};
 
 use super::enrolments::Enrolments;
@@ -21,7 +18,6 @@ use crate::time::WorldTime;
 /// The history of the brokers' groups and their replicas.
 #[derive(Clone)]
 pub(crate) struct PlacementHistory {
-    catalog: (GroupId, Executor<Builtin>),
     map: Arc<Map>,
     /// The most active nodes that any map has had.
     active_max: usize,
@@ -54,13 +50,8 @@ pub(crate) struct Stored {
 }
 
 impl PlacementHistory {
-    pub(crate) fn new<'a>(
-        setup: &PlacementSetup,
-        catalog: &GroupInit,
-        groups: impl Iterator<Item = &'a GroupInit>,
-    ) -> Self {
+    pub(crate) fn new<'a>(setup: &PlacementSetup, groups: impl Iterator<Item = &'a GroupInit>) -> Self {
         Self {
-            catalog: (catalog.group, Executor::new(Builtin, catalog.clone())),
             map: Arc::default(),
             active_max: 0,
             groups: groups.map(|init| (init.group, vec![Membership::founding(init)])).collect(),
@@ -83,14 +74,9 @@ impl PlacementHistory {
         self.retired.contains(&group)
     }
 
-    /// Records a committed entry.
-    pub(crate) fn logged(&mut self, group: GroupId, entry: &Entry, findings: &mut Findings) {
-        let (catalog, executor) = &mut self.catalog;
-        // `NeverPanics` reports an entry that halts the catalog.
-        if group != *catalog || executor.apply(entry, &mut Vec::new(), &mut NoMarks).is_err() {
-            return;
-        }
-        let BuiltinState::Catalog(state) = executor.state() else { return };
+    /// Records the state after an entry of the catalog.
+    pub(crate) fn logged(&mut self, state: &BuiltinState, findings: &mut Findings) {
+        let BuiltinState::Catalog(state) = state else { unreachable!("the group is the catalog") };
         let MapView { map, partitions, .. } = state.map_view(MapQuery::Full);
         for (id, group) in map.groups.iter().filter(|(_, group)| group.usage != Usage::Original) {
             let before = self.map.groups.get(id);

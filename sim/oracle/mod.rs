@@ -53,6 +53,7 @@ mod kernel;
 mod linearizability;
 pub(crate) mod placement_mix;
 pub(crate) mod prose;
+pub(crate) mod replay;
 mod simple;
 pub(crate) mod slices;
 mod small_map;

@@ -1,6 +1,6 @@
 //! Checks that a backup shows the cluster as it was at one instant of its call (`BackupIsCut`).
 //!
-//! The oracle replays the committed entries of all groups in the order in which they were first applied. No
+//! The oracle follows the committed entries of all groups in the order in which they were first applied. No
 //! effect precedes its cause in that order. So a backup that equals some instant has all that was acknowledged
 //! before the call, and every event that was published before an acknowledgement that it has. Two protocols span
 //! groups, and a restore does not continue them, so the backup must show them as finished:
@@ -10,13 +10,13 @@
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use chronon_broker::api::{BackupRecord, CallId, Item, KafkaRecord, Refused, Request, Response};
 use chronon_core::codec;
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::kernel::{Executor, Outcome, commands};
-use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NoMarks};
-use chronon_db::builtin::{Builtin, BuiltinQuery, BuiltinView};
+use chronon_core::types::GroupId;
+use chronon_db::builtin::{BuiltinQuery, BuiltinState, BuiltinView};
 use chronon_db::catalog::{CatalogQuery, PARTITIONS_MAX, TopicEntry};
 use chronon_db::coordinator::{
     Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, GroupStep, TopicPartition,
@@ -26,15 +26,16 @@ use chronon_db::events::{Ending, EventsAnswer, EventsCommand, EventsQuery, Event
 use chronon_db::model::PartitionName;
 
 use super::findings::Findings;
-use super::log_times::FIRST_FOUNDED;
 use crate::config::BrokerSetup;
+use crate::oracle::decode::catalog::ask;
+use crate::oracle::replay::{Executed, Replayed};
 
 #[derive(Clone)]
 pub(crate) struct Cuts {
-    /// The cluster before the oldest open backup. It advances only when a backup is judged.
+    /// The cluster before the oldest open backup.
     past: Instant,
     /// The entries after that instant.
-    entries: VecDeque<(GroupId, Entry)>,
+    entries: VecDeque<(GroupId, Replayed)>,
     /// The number of entries that were committed before each open backup.
     began: SortedMap<CallId, usize>,
 }
@@ -46,7 +47,7 @@ struct Instant {
     catalog: GroupId,
     /// The events groups that the cluster was formatted with.
     formatted: Vec<GroupId>,
-    groups: SortedMap<GroupId, Executor<Builtin>>,
+    groups: SortedMap<GroupId, Arc<BuiltinState>>,
     /// The transactions that each group has resolved.
     resolved: SortedSet<(GroupId, u64)>,
     /// The offsets that each transaction has staged.
@@ -107,11 +108,10 @@ impl Cuts {
         Self { past, entries: VecDeque::new(), began: SortedMap::new() }
     }
 
-    pub(crate) fn logged(&mut self, init: &GroupInit, entry: &Entry) {
-        let group = init.group;
-        if group == self.past.catalog || group >= FIRST_FOUNDED || self.past.formatted.contains(&group) {
-            self.past.groups.entry(group).or_insert_with(|| Executor::new(Builtin, init.clone()));
-            self.entries.push_back((group, entry.clone()));
+    pub(super) fn logged(&mut self, group: GroupId, replayed: &Replayed) {
+        self.entries.push_back((group, replayed.clone()));
+        if self.began.is_empty() {
+            self.entries.drain(..).for_each(|(group, entry)| self.past.apply(group, &entry));
         }
     }
 
@@ -199,27 +199,14 @@ impl Content {
 }
 
 impl Instant {
-    fn apply(&mut self, group: GroupId, entry: &Entry) {
+    fn apply(&mut self, group: GroupId, replayed: &Replayed) {
         self.entry_count += 1;
-        let executor = self.groups.get_mut(&group).expect("a group is known from its first entry");
-        let mut executed = Vec::new();
-        // `NeverPanics` reports an entry that halts a group.
-        if entry.op() != executor.applied().next()
-            || executor.apply(entry, &mut executed, &mut NoMarks).is_err()
-            || entry.header().kind() != EntryKind::Commands
-        {
-            return;
-        }
-        for (command, done) in commands(entry.payload()).flatten().zip(executed) {
-            // A retry repeats the outcome of an earlier entry.
-            match done.outcome {
-                Outcome::Done(answer) if done.op == entry.op() && group == self.catalog => {
-                    self.note_offsets(command.body.as_slice(), answer.as_slice());
-                }
-                Outcome::Done(answer) if done.op == entry.op() => {
-                    self.note_command(group, command.body.as_slice(), answer.as_slice());
-                }
-                _ => {}
+        self.groups.insert(group, Arc::clone(&replayed.state));
+        for Executed { body, answer } in &replayed.executed {
+            if group == self.catalog {
+                self.note_offsets(body.as_slice(), answer.as_slice());
+            } else {
+                self.note_command(group, body.as_slice(), answer.as_slice());
             }
         }
     }
@@ -415,7 +402,7 @@ impl Instant {
     }
 
     fn ask(&self, group: GroupId, query: BuiltinQuery) -> Option<BuiltinView> {
-        self.groups.get(&group)?.query(query).ok()
+        Some(ask(self.groups.get(&group)?, query))
     }
 
     fn ask_coordinator(&self, query: &CoordinatorQuery) -> Option<CoordinatorAnswer> {

@@ -98,4 +98,4 @@ impl LogTimes {
 }
 
 /// The lowest id of a group that placement founds. All of those hold events of the brokers.
-pub(super) const FIRST_FOUNDED: GroupId = GroupId::new(100);
+const FIRST_FOUNDED: GroupId = GroupId::new(100);

@@ -21,11 +21,12 @@ use std::sync::Arc;
 
 use chronon_broker::api::{CallId, Delivered, Refused, Request, Response};
 use chronon_broker::report::Report;
-use chronon_core::types::{Entry, GroupId, GroupInit, Membership};
+use chronon_core::types::{GroupId, GroupInit, Membership};
 use chronon_db::placement::Map;
 
 use crate::config::BrokerSetup;
 use crate::oracle::coordinator::{self, CoordinatorOracle};
+use crate::oracle::replay::Replayed;
 use crate::record::marks::MarkCounts;
 use crate::time::WorldTime;
 use cluster::Cluster;
@@ -60,7 +61,7 @@ pub(crate) struct History {
     pub handovers: Handovers,
     pub rates: Rates,
     pub cluster: Cluster,
-    coordinator: (GroupId, CoordinatorOracle),
+    coordinator: CoordinatorOracle,
     keys: Keys,
     logs: LogTimes,
 }
@@ -77,7 +78,7 @@ impl History {
             cuts: Cuts::new(setup, catalog.group),
             handovers: Handovers::default(),
             rates: Rates::new(setup, machines),
-            coordinator: (catalog.group, CoordinatorOracle::new(catalog)),
+            coordinator: CoordinatorOracle::default(),
             keys: Keys::default(),
             logs: LogTimes::new(&setup.groups),
             cluster: Cluster::new(setup, machines),
@@ -85,11 +86,12 @@ impl History {
     }
 
     /// Records a committed entry.
-    pub(crate) fn logged(&mut self, group: GroupId, entry: &Entry) {
-        self.logs.note(group, entry);
-        let (catalog, oracle) = &mut self.coordinator;
-        if group == *catalog {
-            match oracle.logged(entry) {
+    pub(crate) fn logged(&mut self, now: WorldTime, init: &GroupInit, replayed: &Replayed) {
+        self.logs.note(init.group, &replayed.entry);
+        self.cuts.logged(init.group, replayed);
+        self.handovers.logged(now, init, &replayed.entry);
+        if init.kind == "catalog" {
+            match self.coordinator.logged(replayed) {
                 Ok(count) => self.findings.counts.add(coordinator::INVARIANT, count),
                 Err(violation) => self.findings.violations.push(violation),
             }

@@ -1,4 +1,4 @@
-//! Executes the committed logs again, and keeps the recent states of each group.
+//! Keeps the recent states of each group, and its entries.
 //!
 //! `oracle/event_fates` proves that these states follow from the commands. The model of the API can
 //! therefore take them as the truth by which it judges the brokers.
@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use chronon_broker::records::{DELAY_HEADER, DUE_HEADER, Record, Records};
 use chronon_core::collections::sorted::{SortedMap, SortedSet};
-use chronon_core::kernel::{Executor, Outcome, commands};
-use chronon_core::types::{Blob, Entry, EntryKind, GroupId, GroupInit, NoMarks, Op};
+use chronon_core::kernel::{ChrApplication, Schema, commands};
+use chronon_core::types::{Blob, Entry, EntryKind, GroupId, GroupInit, Op};
 use chronon_db::builtin::{Builtin, BuiltinState};
 use chronon_db::catalog::access::{AccessQuery, AccessState, TokenId};
 use chronon_db::catalog::{PARTITIONS_MAX, TopicChange, TopicEntry};
@@ -20,6 +20,7 @@ use chronon_db::events::{
 use chronon_db::model::{Feature, PartitionName};
 
 use crate::oracle::decode::catalog::{is_retired, read_topics};
+use crate::oracle::replay::{Executed, Replayed};
 use crate::time::WorldTime;
 
 /// The states of the brokers' groups.
@@ -59,12 +60,6 @@ pub(crate) struct Place {
     pub name: PartitionName,
 }
 
-/// A command that an entry has executed with success, for the first time.
-pub(super) struct Executed {
-    pub body: Blob,
-    pub answer: Blob,
-}
-
 /// The event at a position of a log.
 pub(super) enum Content {
     Event(Box<EventData>),
@@ -78,7 +73,7 @@ pub(super) struct Timeline<T>(VecDeque<(WorldTime, T)>);
 
 #[derive(Clone)]
 struct Replica {
-    executor: Executor<Builtin>,
+    schema: Schema,
     states: Timeline<Arc<BuiltinState>>,
     /// The entries that have commands.
     entries: SortedMap<Op, Entry>,
@@ -99,34 +94,18 @@ impl Logs {
         }
     }
 
-    /// Executes the next entry of a group.
-    pub(super) fn apply(&mut self, now: WorldTime, init: &GroupInit, entry: &Entry) -> Vec<Executed> {
+    /// Records the next entry of a group.
+    pub(super) fn note(&mut self, now: WorldTime, init: &GroupInit, replayed: &Replayed) {
+        let Replayed { entry, state, schema, executed, .. } = replayed;
         let replica = self.replicas.entry(init.group).or_insert_with(|| Replica::new(init));
-        assert_eq!(entry.op(), replica.executor.applied().next(), "the model sees every entry, in order");
-        let mut outcomes = Vec::new();
-        replica.executor.apply(entry, &mut outcomes, &mut NoMarks).expect("a replica has applied the entry");
-        replica.states.push(now, Arc::new(replica.executor.state().clone()));
-        if entry.header().kind() != EntryKind::Commands {
-            return Vec::new();
-        }
-        replica.entries.insert(entry.op(), entry.clone());
-
-        let mut executed = Vec::new();
-        let mut requests = Vec::new();
-        for (command, done) in commands(entry.payload()).map_while(Result::ok).zip(outcomes) {
-            // A retry gets the outcome of the first execution, in this entry or an earlier one.
-            let is_retry = done.op != entry.op() || requests.contains(&(done.client, done.number));
-            requests.push((done.client, done.number));
-            if let Outcome::Done(answer) = done.outcome
-                && !is_retry
-            {
-                executed.push(Executed { body: command.body.clone(), answer });
-            }
+        replica.schema = *schema;
+        replica.states.push(now, Arc::clone(state));
+        if entry.header().kind() == EntryKind::Commands {
+            replica.entries.insert(entry.op(), entry.clone());
         }
         if init.group == self.catalog_group && !executed.is_empty() {
-            self.note_catalog(now, &executed);
+            self.note_catalog(now, state, executed);
         }
-        executed
     }
 
     /// Drops the states of partitions that ended before `time`.
@@ -137,11 +116,11 @@ impl Logs {
     /// Returns true if every formatted group has the newest schema.
     pub(crate) fn is_activated(&self) -> bool {
         let mut groups = self.formatted.iter().chain([&self.catalog_group]);
-        groups.all(|group| self.replicas[group].executor.schema().has(Feature::NEWEST))
+        groups.all(|group| self.replicas[group].schema.has(Feature::NEWEST))
     }
 
     pub(super) fn is_retired(&self, group: GroupId) -> bool {
-        is_retired(self.replicas[&self.catalog_group].executor.state(), group)
+        is_retired(self.replicas[&self.catalog_group].states.last(), group)
     }
 
     pub(crate) fn catalog(&self) -> &Arc<Catalog> {
@@ -161,7 +140,7 @@ impl Logs {
     /// Returns the notices that the partitions of a group have queued.
     pub(super) fn notices(&self, group: GroupId) -> Vec<NoticePage> {
         let mut pages: Vec<NoticePage> = Vec::new();
-        let BuiltinState::Events(state) = self.replicas[&group].executor.state() else { return pages };
+        let BuiltinState::Events(state) = &**self.replicas[&group].states.last() else { return pages };
         loop {
             let after = pages.last().map_or(0, |page| page.partition_number);
             match state.view(&EventsQuery::Notices { after }) {
@@ -248,8 +227,7 @@ impl Logs {
         batches.iter().flat_map(|batch| record_times(&batch.bytes, due_ms)).nth(stored.item as usize)
     }
 
-    fn note_catalog(&mut self, now: WorldTime, executed: &[Executed]) {
-        let state = self.replicas[&self.catalog_group].executor.state();
+    fn note_catalog(&mut self, now: WorldTime, state: &BuiltinState, executed: &[Executed]) {
         let topics = read_topics(state);
         let access = read_access(state, &self.catalog().access);
         let is_same = topics == self.catalog().topics && Arc::ptr_eq(&access, &self.catalog().access);
@@ -329,9 +307,8 @@ impl<T> Timeline<T> {
 
 impl Replica {
     fn new(init: &GroupInit) -> Self {
-        let executor = Executor::new(Builtin, init.clone());
-        let states = Timeline::new(Arc::new(executor.state().clone()));
-        Self { executor, states, entries: SortedMap::new() }
+        let states = Timeline::new(Arc::new(Builtin.genesis(init)));
+        Self { schema: Schema::FIRST, states, entries: SortedMap::new() }
     }
 }
 

@@ -43,7 +43,7 @@ use chronon_broker::config::Config;
 use chronon_broker::io::{Post, PostOutcome};
 use chronon_broker::report::{EndpointChange, Report};
 use chronon_core::collections::sorted::SortedMap;
-use chronon_core::types::{Entry, GroupInit};
+use chronon_core::types::GroupInit;
 use chronon_db::catalog::Endpoint;
 use chronon_db::catalog::access::Quota;
 
@@ -52,6 +52,7 @@ use super::history::Findings;
 use super::names::{MIX_RECEIVER, START_MS};
 use super::tuning::ACCESS_AGE_MAX;
 use crate::config::BrokerSetup;
+use crate::oracle::replay::Replayed;
 use crate::time::{MILLISECOND, WorldTime};
 use call::{Call, Listing, manage_alike, stops};
 pub(super) use chores::chores;
@@ -169,13 +170,13 @@ impl Model {
         &mut self,
         now: WorldTime,
         init: &GroupInit,
-        entry: &Entry,
+        replayed: &Replayed,
         findings: &mut Findings,
     ) {
         let oldest = self.calls.values().map(|call| call.window_start(now)).min();
         self.logs.forget_before(oldest.unwrap_or(now));
         let before = Arc::clone(self.logs.catalog());
-        let executed = self.logs.apply(now, init, entry);
+        self.logs.note(now, init, replayed);
         let after = self.logs.catalog();
         if !Arc::ptr_eq(&before, after) {
             let default_count = self.logs.default_partitions();
@@ -190,7 +191,7 @@ impl Model {
             chores::check_split_limits(&self.logs, &before, (&self.ledger, &self.intents), findings);
         }
         if init.group != self.logs.catalog_group {
-            let entry_ms = (entry.header().timestamp().as_nanos() / MILLISECOND) as i64;
+            let entry_ms = (replayed.entry.header().timestamp().as_nanos() / MILLISECOND) as i64;
             self.ledger.entry_times.insert((init.group, entry_ms));
             let clocks = (0..self.clock_leads.len())
                 .map(|machine| *self.wall_range(now, machine, WorldTime::ZERO).end());
@@ -204,7 +205,7 @@ impl Model {
                 findings,
                 jobs: Vec::new(),
             };
-            executed.iter().for_each(|command| effects.check(command));
+            replayed.executed.iter().for_each(|command| effects.check(command));
             effects.note_notices();
         }
     }

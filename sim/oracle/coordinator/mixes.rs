@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use chronon_core::codec;
 use chronon_core::kernel::ChrApplication;
-use chronon_core::types::{Blob, GroupId, Nanos};
+use chronon_core::types::{Blob, Entry, GroupId, Nanos};
 use chronon_db::builtin::Builtin;
 use chronon_db::catalog::CatalogCommand;
 use chronon_db::coordinator::{
@@ -18,6 +18,7 @@ use chronon_db::events::TopicConfig;
 use chronon_db::model::Feature;
 
 use super::{CoordinatorOracle, IDLE_NS, Violation, ask, group_in};
+use crate::oracle::replay::Replay;
 use crate::random::{Draw, Purpose, Randomness};
 use crate::time::{MILLISECOND, SECOND};
 use crate::workload::scripted::{START_NS, Scripted, lone_group};
@@ -31,13 +32,15 @@ struct Clients {
 /// Returns the number of commands that the oracle has checked.
 pub(crate) fn run_mix(seed: u64) -> Result<u64, Violation> {
     let init = lone_group("catalog");
-    let mut oracle = CoordinatorOracle::new(&init);
+    let mut oracle = CoordinatorOracle::default();
+    let mut replay = Replay::new(&init);
+    let mut judge = |entry: &Entry| oracle.logged(&replay.apply(entry));
     let mut scripted = Scripted::new(&init);
-    oracle.logged(&scripted.registration)?;
-    oracle.logged(&scripted.activate(0, Feature::NEWEST.first_schema()))?;
+    judge(&scripted.registration)?;
+    judge(&scripted.activate(0, Feature::NEWEST.first_schema()))?;
     let create =
         CatalogCommand::Create { name: TOPIC.to_owned(), partitions: 2, config: TopicConfig::default() };
-    oracle.logged(&scripted.execute(0, &codec::encode(&create)).0)?;
+    judge(&scripted.execute(0, &codec::encode(&create)).0)?;
 
     let mut clients =
         Clients { scripted, draw: Randomness::new(seed, 0).draw(Purpose::Workload, 1, &[]), serial: 0 };
@@ -47,7 +50,7 @@ pub(crate) fn run_mix(seed: u64) -> Result<u64, Violation> {
     for _ in 0..ENTRIES {
         if at_ns > 1 && clients.one_in(200) {
             at_ns = clients.draw.between(1, at_ns - 1);
-            oracle.logged(&clients.scripted.wake(at_ns))?;
+            judge(&clients.scripted.wake(at_ns))?;
         }
         let next_ns = at_ns
             + 1
@@ -73,7 +76,7 @@ pub(crate) fn run_mix(seed: u64) -> Result<u64, Violation> {
                 clients.scripted.execute(at_ns, command.body().as_slice()).0
             }
         };
-        count += oracle.logged(&entry)?;
+        count += judge(&entry)?;
     }
     Ok(count)
 }

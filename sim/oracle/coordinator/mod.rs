@@ -11,8 +11,8 @@ mod mixes;
 mod transactions;
 
 use chronon_core::codec;
-use chronon_core::kernel::{ChrApplication, Executor, Outcome, QueryContext, commands};
-use chronon_core::types::{Entry, EntryKind, GroupId, GroupInit, NoMarks, Op};
+use chronon_core::kernel::{ChrApplication, QueryContext};
+use chronon_core::types::{EntryKind, GroupId, Op};
 use chronon_db::builtin::{Builtin, BuiltinQuery, BuiltinState};
 use chronon_db::coordinator::{
     Coordinated, CoordinatorAnswer, CoordinatorCommand, CoordinatorQuery, KafkaGroup, KafkaSettings,
@@ -21,14 +21,14 @@ use chronon_db::coordinator::{
 use super::Violation;
 use super::prose::in_words;
 use crate::oracle::decode::catalog::is_retired;
+use crate::oracle::replay::{Executed, Replayed};
 use crate::oracle::time_step::StepBack;
 use groups::Groups;
 pub(crate) use mixes::run_mix;
 use transactions::Transactions;
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct CoordinatorOracle {
-    executor: Executor<Builtin>,
     groups: Groups,
     transactions: Transactions,
     settings: KafkaSettings,
@@ -52,50 +52,27 @@ struct Step<'a> {
 }
 
 impl CoordinatorOracle {
-    pub(crate) fn new(catalog: &GroupInit) -> Self {
-        let executor = Executor::new(Builtin, catalog.clone());
-        Self {
-            executor,
-            groups: Groups::default(),
-            transactions: Transactions::default(),
-            settings: KafkaSettings::default(),
-            now: 0,
-        }
-    }
-
     /// Checks the next entry of the catalog. Returns the number of its coordinator's commands.
-    pub(crate) fn logged(&mut self, entry: &Entry) -> Result<u64, Violation> {
-        let mut outcomes = Vec::new();
-        // `NeverPanics` reports an entry that halts the catalog.
-        if self.executor.apply(entry, &mut outcomes, &mut NoMarks).is_err() {
-            return Ok(0);
-        }
+    pub(crate) fn logged(&mut self, replayed: &Replayed) -> Result<u64, Violation> {
+        let Replayed { entry, state, executed, command_count, .. } = replayed;
         let now = entry.header().timestamp().as_nanos();
         if let Some(step) = StepBack::between(std::mem::replace(&mut self.now, now), now) {
             self.groups.step_back(step);
             self.transactions.step_back(step);
             return Ok(0);
         }
-        let kind = entry.header().kind();
-        let command_count = outcomes.len();
         let mut step = Step {
             now,
-            is_wakeup: kind == EntryKind::Wakeup,
-            is_single: command_count == 1,
+            is_wakeup: entry.header().kind() == EntryKind::Wakeup,
+            is_single: *command_count == 1,
             has_other_commands: false,
             settings: self.settings,
-            after: self.executor.state(),
+            after: state,
         };
-        let mut executed = Vec::new();
-        let all = commands(entry.payload()).map_while(Result::ok).filter(|_| kind == EntryKind::Commands);
-        for (command, done) in all.zip(outcomes) {
-            // A retry gets the outcome of the first execution, in this entry or an earlier one.
-            let is_retry = done.op != entry.op() || executed.contains(&(done.client, done.number));
-            if let (Some(Ok(command)), Outcome::Done(answer)) =
-                (CoordinatorCommand::read(command.body.as_slice()), done.outcome)
-                && !is_retry
-            {
-                executed.push((done.client, done.number));
+        let mut own_count = 0;
+        for Executed { body, answer } in executed {
+            if let Some(Ok(command)) = CoordinatorCommand::read(body.as_slice()) {
+                own_count += 1;
                 let verdict: Coordinated =
                     codec::decode(answer.as_slice()).expect("the answer is the coordinator's");
                 match command {
@@ -126,10 +103,10 @@ impl CoordinatorOracle {
                 }
             }
         }
-        step.has_other_commands = executed.len() < command_count;
+        step.has_other_commands = own_count < *command_count;
         self.transactions.compare(step, &self.groups)?;
         self.groups.compare(step, |name| self.transactions.unstable(name))?;
-        Ok(executed.len() as u64)
+        Ok(own_count as u64)
     }
 }
 

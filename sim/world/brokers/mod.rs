@@ -34,6 +34,7 @@ use crate::broker::tuning;
 use crate::broker::users::{Stimulus, Users, wall_ms};
 use crate::config::{BrokerSetup, Build};
 use crate::oracle::Counts;
+use crate::oracle::replay::Replay;
 use crate::random::{Draw, Purpose};
 use crate::record::marks::MarkCounts;
 use crate::record::trace::Entity;
@@ -50,6 +51,7 @@ pub(super) struct Brokers {
     /// True for each broker that last started with tight limits.
     are_tight: Vec<bool>,
     users: Users,
+    replays: SortedMap<GroupId, Replay>,
     /// Replaces the users from the start of the calm phase.
     calm: Option<Calm>,
     placed: Option<PlacementHistory>,
@@ -106,9 +108,10 @@ impl Brokers {
             hosts: vec![None; nodes.len()],
             boots: vec![0; nodes.len()],
             are_tight: vec![false; nodes.len()],
-            placed: setup.placement.as_ref().map(|placement| PlacementHistory::new(placement, catalog, own)),
+            placed: setup.placement.as_ref().map(|placement| PlacementHistory::new(placement, own)),
             objects: setup.history.then(ObjectStore::default),
             users,
+            replays: SortedMap::new(),
             calm: None,
             commands: SortedSet::new(),
             listings: SortedMap::new(),
@@ -136,29 +139,33 @@ impl Brokers {
         sum.merge(&self.users.history.marks);
     }
 
-    /// Shows the reference model an entry of one of the brokers' groups.
-    pub(super) fn judge_entry(&mut self, now: WorldTime, init: &GroupInit, entry: &Entry) {
-        if self.calm.is_none() {
-            self.users.model.logged(now, init, entry, &mut self.users.history.findings);
-        }
-    }
-
+    /// Records an entry of any group.
     pub(super) fn logged(&mut self, now: WorldTime, init: &GroupInit, entry: &Entry) {
-        let group = init.group;
         if let Some(objects) = &mut self.objects {
             objects.logged(init, entry, &mut self.users.history.findings);
         }
         if let Some(calm) = &mut self.calm {
             calm.logged(now, init, entry);
-        } else {
-            self.users.history.logged(group, entry);
-            self.users.history.cuts.logged(init, entry);
-            self.users.history.handovers.logged(now, init, entry);
         }
-        if let Some(placed) = &mut self.placed {
-            let history = &mut self.users.history;
-            placed.logged(group, entry, &mut history.findings);
-            if self.calm.is_none() {
+    }
+
+    /// Executes an entry of one of the brokers' groups, and shows the oracles its effect.
+    pub(super) fn judge_entry(&mut self, now: WorldTime, init: &GroupInit, entry: &Entry) {
+        let Users { model, history, .. } = &mut self.users;
+        let is_catalog = init.kind == "catalog";
+        let is_calm = self.calm.is_some();
+        // Of the oracles that read states, only those of placement go on in the calm phase.
+        if is_calm && !is_catalog {
+            return;
+        }
+        let replayed = self.replays.entry(init.group).or_insert_with(|| Replay::new(init)).apply(entry);
+        if !is_calm {
+            history.logged(now, init, &replayed);
+            model.logged(now, init, &replayed, &mut history.findings);
+        }
+        if is_catalog && let Some(placed) = &mut self.placed {
+            placed.logged(&replayed.state, &mut history.findings);
+            if !is_calm {
                 history.mapped(placed.map());
             }
         }
