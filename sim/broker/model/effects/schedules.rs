@@ -3,7 +3,8 @@
 use chronon_broker::api::{CatchUp, Request, ScheduleOptions, SetSchedule, UpdateSchedule, WebhookTiming};
 use chronon_core::types::CLOCK_JUMP_MAX;
 use chronon_db::events::{
-    Due, EventName, EventsCommand, Expires, FieldTable, NewEvent, Published, Rule, ScheduleRole, Transfer,
+    Due, EventName, EventsCommand, Expires, FieldTable, NewEvent, Published, Refusal, Rule, ScheduleRole,
+    Transfer,
 };
 
 use super::super::super::names::DISTANT_RULES;
@@ -74,6 +75,14 @@ impl Effects<'_> {
         for (event, result) in events.iter().zip(results) {
             self.note_verdict(place, event, result);
             self.check_occurs_once(place, event, result);
+            // The plan moves on, so a full topic must refuse it as a whole.
+            let is_lost = matches!(
+                result,
+                Published::Refused(Refusal::TooManyPending { .. } | Refusal::TooManyIds { .. })
+            );
+            self.findings.check("CronOnce", !is_lost, || {
+                format!("expected {:?} to wait for room in its topic, but it got {result:?}", event.name)
+            });
             let declared = self.ledger.versions(&place.topic, name).last().cloned();
             let is_caused = declared.as_ref().is_some_and(|declared| {
                 is_occurrence(name, declared, event) && declared.job.as_ref() == self.job_of(event)
