@@ -9,7 +9,7 @@ use chronon_core::node::{
 use chronon_core::types::{EntryHeader, Epoch, GroupId, MembershipChange, NodeId, Op};
 use chronon_db::placement::Members;
 
-use super::cluster::{Cluster, RECOVERY_NS, TICK_NS};
+use super::cluster::{Cluster, RECOVERY_NS};
 use crate::time::MILLISECOND;
 
 /// A try is cheap, and its races are rare.
@@ -160,16 +160,16 @@ fn rebuild(cluster: &mut Cluster, lost: &[NodeId], placed: Option<&Members>) -> 
     Err(format!("the rebuild to end, but it does not; the last refusal is {refusal:?}"))
 }
 
-/// Lets the survivors compare their digests at each tick, so that a comparison meets every stage of the rebuild.
+/// Lets the survivors compare their digests so often that a comparison meets every stage of the rebuild.
 fn compare_digests_for(cluster: &mut Cluster, span_ns: u64) {
     let question =
         PeerMessage::Digests(Digests { group: cluster.init.group, asks: true, checkpoints: Vec::new() });
     let nodes = cluster.nodes();
-    for _ in 0..span_ns / TICK_NS {
+    for _ in 0..span_ns / COMPARE_EVERY_NS {
         for (&from, &to) in nodes.iter().zip(&nodes[1..]) {
             cluster.step(to, NodeInput::Message { from, message: question.clone() });
         }
-        cluster.run_for(TICK_NS);
+        cluster.run_for(COMPARE_EVERY_NS);
     }
 }
 
@@ -188,6 +188,13 @@ pub(super) fn plan(
         plan.iter().try_for_each(|plan| check_survivor(group, plan, facts)).map(|()| plan)
     };
     let Some(plan) = judged(&facts)? else { return Ok(None) };
+    // It must fall on any other survivor that had begun.
+    for rival in plan.voters.iter().filter(|voter| **voter != plan.survivor && !plan.log.is_rebuilding) {
+        let mut changed = facts.clone();
+        let logs = changed.get_mut(rival).into_iter().flat_map(|facts| &mut facts.replicas);
+        logs.filter(|log| log.membership == plan.log.membership).for_each(|log| log.is_rebuilding = true);
+        judged(&changed)?;
+    }
     // The choice must also hold if that survivor had only headers, as a new primary may.
     let logs = facts.get_mut(&plan.survivor).into_iter().flat_map(|facts| &mut facts.replicas);
     logs.for_each(|log| log.held_to = Op::GENESIS);
@@ -217,5 +224,7 @@ fn check_survivor(
     Ok(())
 }
 
+/// Less than a message takes.
+const COMPARE_EVERY_NS: u64 = 2 * MILLISECOND;
 const TRIES: u64 = 20;
 const ROUNDS_MAX: usize = 400;
