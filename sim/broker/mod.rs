@@ -30,8 +30,7 @@
 //! * Under faults, the model accepts any refusal that asks for a retry, and any refusal of a caller who has a
 //!   quota. Cost is measured for deliveries alone.
 //! * Under placement, a disk is lost only with its machine, and no snapshot or archive is corrupted. While brokers
-//!   change nodes without placement, nothing is corrupted, and one operator makes one change at a time. The rule
-//!   against replacements in a mass outage is checked only with up to three nodes.
+//!   change nodes without placement, nothing is corrupted, and one operator makes one change at a time.
 //! * Events at the limits of the meta and of the total size are validated, but not published. No invariant requires
 //!   archive compaction to happen.
 //! * No run fills the budgets of results, attempt details or waiting notices, or cancels more events than one

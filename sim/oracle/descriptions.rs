@@ -381,7 +381,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "EffectCaused",
         "each change of a setting, an event or a delivery has a call or a controller's duty as its cause",
     ),
-    ("PostTrue", "an endpoint posts only the events that pass its filter"),
+    (
+        "PostTrue",
+        "an endpoint posts only the events that pass its filter, and each attempt after its backoff",
+    ),
     ("RefusalCaused", "a broker calls a request invalid or unknown only for a cause"),
     ("ReplyTrue", "a reply shows a state from the time of its call, and a confirmed change is in the logs"),
     ("RightsHold", "a call founds a consensus group only if its credential has the right to"),
