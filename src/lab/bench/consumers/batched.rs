@@ -21,7 +21,7 @@ pub(in crate::bench) struct Work {
     pub topic: &'static str,
     pub events: u64,
     pub payload_bytes: usize,
-    /// The measurement ends after this time, even if events remain.
+    /// The measurement ends after this time, even if events remain, but not before the first acknowledgement.
     pub span: Duration,
 }
 
@@ -52,7 +52,7 @@ async fn run_member(
     let mut acks = FuturesUnordered::new();
     let mut latencies = Histogram::<u64>::new(3)?;
     let mut progress = (0, began);
-    while progress.0 < work.events && began.elapsed() < work.span {
+    while progress.0 < work.events && (progress.0 == 0 || began.elapsed() < work.span) {
         tokio::select! {
             batch = batches.message() => {
                 let batch = batch?.context("the subscription ended before all events were delivered")?;
