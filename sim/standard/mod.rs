@@ -18,9 +18,9 @@ use chronon_core::types::{Blob, GroupInit, Op, TimeReset, Timestamp};
 use chronon_db::builtin::{Builtin, BuiltinError, BuiltinQuery, BuiltinState, BuiltinView};
 
 use crate::config::Setup;
-use crate::oracle::{Counts, Violation};
 use crate::random::Draw;
 use crate::run::Simulation;
+use crate::workload::DrillOutcome;
 use crate::workload::{Asking, BuiltinWorkload, Workload};
 use fragile::{Fragile, Handling};
 
@@ -227,7 +227,7 @@ impl Workload<Standard> for StandardWorkload {
         true
     }
 
-    fn drill(&self, seed: u64) -> Result<Counts, Violation> {
+    fn drill(&self, seed: u64) -> Vec<DrillOutcome> {
         drills::run(seed)
     }
 

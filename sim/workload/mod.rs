@@ -57,7 +57,6 @@ use chronon_db::model::EndpointSecrets;
 
 use crate::config::{LONG_COMMAND_BYTES, Setup};
 use crate::env::sink::REFUSES;
-use crate::oracle::{Counts, Violation};
 use crate::random::Draw;
 use fates::FateClients;
 
@@ -65,6 +64,9 @@ pub use crate::words::Body;
 
 /// A check of an application's state. The error is a sentence that says what is wrong.
 pub type StateCheck<State> = Arc<dyn Fn(&State) -> Result<(), String> + Send + Sync>;
+
+/// The invariant of a drill, and what it has expected in vain.
+pub(crate) type DrillOutcome = (&'static str, Result<(), String>);
 
 /// The commands that simulated clients send to the application `A`, and the checks on its replies.
 pub trait Workload<A: ChrApplication>: Clone {
@@ -83,10 +85,10 @@ pub trait Workload<A: ChrApplication>: Clone {
         false
     }
 
-    /// Runs the drills of a seed, if the application has any, and returns their checks.
+    /// Runs the drills of a seed, if the application has any, and returns the outcome of each.
     #[doc(hidden)]
-    fn drill(&self, _seed: u64) -> Result<Counts, Violation> {
-        Ok(Counts::default())
+    fn drill(&self, _seed: u64) -> Vec<DrillOutcome> {
+        Vec::new()
     }
 
     /// Receives the run's configuration before the run begins.

@@ -3,12 +3,10 @@
 use crate::config::Setup;
 use crate::oracle::{Counts, Violation, coordinator, event_fates, placement_mix};
 use crate::random::{Purpose, Randomness};
+use crate::workload::DrillOutcome;
 
 /// Returns the checks that they have made, or the first violation.
-pub(super) fn run(
-    setup: &Setup,
-    drill: &dyn Fn(u64) -> Result<Counts, Violation>,
-) -> Result<Counts, Violation> {
+pub(super) fn run(setup: &Setup, drill: &dyn Fn(u64) -> Vec<DrillOutcome>) -> Result<Counts, Violation> {
     let draw_seed =
         |index: u32, key| Randomness::new(setup.seed, 0).draw(Purpose::Config, index.into(), &[key]).word();
     let mut counts = Counts::default();
@@ -24,7 +22,10 @@ pub(super) fn run(
     for index in 0..setup.drills {
         // The kept seeds name their drill by the seed of the run.
         let seed = if index == 0 { setup.seed } else { draw_seed(index, DRILLS) >> 1 };
-        counts.merge(&drill(seed)?);
+        for (invariant, result) in drill(seed) {
+            result.map_err(|what| Violation::new(invariant, format!("in a drill, expected {what}")))?;
+            counts.add(invariant, 1);
+        }
     }
     Ok(counts)
 }

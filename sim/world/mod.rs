@@ -28,7 +28,6 @@ mod nodes;
 mod operator;
 mod readers;
 mod replan;
-mod scrubbing;
 mod settle;
 mod sinks;
 mod taping;
@@ -51,6 +50,7 @@ pub(crate) use execution::RESTORED_EVERY;
 pub use faults::corruption_points::RotPoint;
 pub use faults::crash_points::Before;
 use faults::disk_loss::Losses;
+use faults::scrubbing::Scrubbing;
 pub use faults::skipped::Deviation;
 use faults::staged::{StagedStep, Staging};
 use machine::Machine;
@@ -59,7 +59,6 @@ pub use members::IdleChange;
 use members::Memberships;
 use operator::AdminBatch;
 use readers::Readers;
-use settle::Stage;
 use sinks::{InboundResult, OutboundAttempt};
 use workers::{WorkerStep, Workers};
 
@@ -252,6 +251,29 @@ pub enum Progress {
     /// The run continues.
     GoesOn,
     /// The run is over: it converged, or [`World::failure`] returns the cause of its failure.
+    Over,
+}
+
+/// The stage of a run.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Stage {
+    /// The planned faults are being injected.
+    Faults,
+    /// All faults have ended, and clients continue.
+    GoingOn,
+    /// Clients finish their pending requests.
+    WindingDown,
+    /// Each group gets one new request.
+    Probing,
+    /// The replicas are converging.
+    Converging,
+    /// The replicas have converged and answer the final reads. They must be equal again afterwards.
+    Reading,
+    /// A disk still has damage that its node has to find.
+    Scrubbing(Scrubbing),
+    /// The repairs have ended, and the replicas must be equal again.
+    Closing,
+    /// The run has ended.
     Over,
 }
 

@@ -8,9 +8,9 @@ use chronon_core::kernel::{ChrApplication, DeadPage, DeadView};
 use chronon_core::node::{AdminOp, AdminRequest, Freshness, NodeInput, RepairRequest, Role};
 use chronon_core::types::{Blob, GroupId, NodeId, Op};
 
+use super::Stage;
 use super::machine::Machine;
 use super::nodes::OPERATOR;
-use super::settle::Stage;
 use super::{Item, World};
 use crate::oracle::{Observed, Violation};
 use crate::random::Purpose;

@@ -14,7 +14,7 @@ use chronon_core::kernel::{ChrApplication, EventPlace};
 use chronon_core::node::{GroupStatus, Phase, Role};
 use chronon_core::types::{GroupInit, NodeId, Op, Quorums};
 
-use super::scrubbing::Scrubbing;
+use super::Stage;
 use super::{Item, World};
 use crate::config::Asks;
 use crate::oracle::{Observed, Stall, Violation, check_inspection};
@@ -23,29 +23,6 @@ use crate::record::trace::Entity;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::units::in_words;
 use crate::workload::Workload;
-
-/// The stage of a run.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Stage {
-    /// The planned faults are being injected.
-    Faults,
-    /// All faults have ended, and clients continue.
-    GoingOn,
-    /// Clients finish their pending requests.
-    WindingDown,
-    /// Each group gets one new request.
-    Probing,
-    /// The replicas are converging.
-    Converging,
-    /// The replicas have converged and answer the final reads. They must be equal again afterwards.
-    Reading,
-    /// A disk still has damage that its node has to find.
-    Scrubbing(Scrubbing),
-    /// The repairs have ended, and the replicas must be equal again.
-    Closing,
-    /// The run has ended.
-    Over,
-}
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn heal(&mut self) {

@@ -25,23 +25,14 @@ mod whole_topic;
 mod wrong_boot;
 
 use self::cluster::Cluster;
-use crate::oracle::{Counts, Violation};
+use crate::workload::DrillOutcome;
 
-/// The invariant of a drill, and what it has expected in vain.
-type Outcome = (&'static str, Result<(), String>);
-
-/// Runs the drills of this seed, and returns their checks.
-pub(super) fn run(seed: u64) -> Result<Counts, Violation> {
+pub(super) fn run(seed: u64) -> Vec<DrillOutcome> {
     let limits = seed.is_multiple_of(LIMITS_EVERY).then(|| ("LimitsExact", limits::run(seed)));
-    let mut counts = Counts::default();
-    for (invariant, result) in [disaster(seed)].into_iter().chain(limits).chain([short(seed)]) {
-        result.map_err(|what| Violation::new(invariant, format!("in a drill, expected {what}")))?;
-        counts.add(invariant, 1);
-    }
-    Ok(counts)
+    [disaster(seed)].into_iter().chain(limits).chain([short(seed)]).collect()
 }
 
-fn disaster(seed: u64) -> Outcome {
+fn disaster(seed: u64) -> DrillOutcome {
     match seed % 5 {
         0 => ("RebuildKeeps", rebuild::run(seed)),
         1 if seed.is_multiple_of(2) => ("WebhooksApart", webhook_owners::run(seed)),
@@ -60,7 +51,7 @@ fn disaster(seed: u64) -> Outcome {
 }
 
 /// Runs the drill that follows the disaster.
-fn short(seed: u64) -> Outcome {
+fn short(seed: u64) -> DrillOutcome {
     match seed % 20 {
         0 | 6 | 13 => ("GroupLimitsHold", whole_topic::keep_limits(seed)),
         2 | 8 | 15 => ("DedupHolds", whole_topic::keep_ids(seed)),
@@ -81,9 +72,9 @@ mod tests {
     #[test]
     fn the_drills_hold() {
         let count = if std::env::var_os("CHRONON_FULL").is_some() { 2000 } else { 30 };
-        let failures =
-            Vec::from_iter((0..count).filter_map(|seed| Some((seed, super::run(seed).err()?.what))).take(8));
-        assert_eq!(failures, []);
+        let outcomes =
+            (0..count).flat_map(|seed| super::run(seed).into_iter().map(move |(_, result)| (seed, result)));
+        assert_eq!(Vec::from_iter(outcomes.filter(|(_, result)| result.is_err()).take(8)), []);
     }
 
     #[test]

@@ -18,8 +18,8 @@ use super::Brokers;
 use crate::config::Feature;
 use crate::record::marks::BrokerMark;
 use crate::workload::Workload;
+use crate::world::Stage;
 use crate::world::World;
-use crate::world::settle::Stage;
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     pub(super) fn is_under_faults(&self) -> bool {

@@ -22,7 +22,7 @@ use chronon_core::types::{Entry, GroupId, GroupInit, NodeId};
 use self::interruptions::Interruption;
 use self::outages::Outage;
 pub(super) use self::requests::Asker;
-use super::settle::Stage;
+use super::Stage;
 use super::{Item, World};
 use crate::broker::calm::Calm;
 use crate::broker::history::{Journeys, Placement};

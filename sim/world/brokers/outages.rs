@@ -11,8 +11,8 @@ use crate::record::chronicle::Source;
 use crate::record::trace::Entity;
 use crate::time::{MILLISECOND, SECOND, WorldTime};
 use crate::workload::Workload;
+use crate::world::Stage;
 use crate::world::World;
-use crate::world::settle::Stage;
 
 /// A period in which the brokers' commands to a group get no reply.
 #[derive(Clone, Copy, Debug)]

@@ -19,7 +19,7 @@ use crate::record::chronicle::{BROKER_DELIVERIES, Hit, Source, count_item, count
 use crate::record::trace::Entity;
 use crate::time::{MILLISECOND, SECOND};
 use crate::workload::Workload;
-use crate::world::settle::Stage;
+use crate::world::Stage;
 use crate::world::taping::taped_for_broker;
 use crate::world::{Failure, STEPS_AT_ONE_MOMENT_MAX, World};
 

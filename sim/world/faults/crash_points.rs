@@ -9,7 +9,7 @@ use chronon_core::kernel::ChrApplication;
 
 use crate::env::disk::{DiskImage, Leftovers};
 use crate::workload::Workload;
-use crate::world::settle::Stage;
+use crate::world::Stage;
 use crate::world::{Item, Packet, World};
 
 /// A marker taken before a step, used to find out what the step did.

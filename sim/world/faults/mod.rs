@@ -7,6 +7,7 @@ pub(super) mod corruption_points;
 pub(super) mod crash_points;
 pub(super) mod disk_loss;
 mod roles;
+pub(super) mod scrubbing;
 pub(super) mod skipped;
 pub(super) mod staged;
 

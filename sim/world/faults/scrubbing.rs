@@ -5,23 +5,23 @@ use chronon_core::kernel::ChrApplication;
 use chronon_core::node::Phase;
 use chronon_core::types::{GroupId, NodeId};
 
-use super::World;
-use super::faults::corruption;
-use super::machine::Machine;
+use super::corruption;
 use crate::oracle::{Violation, find_damage};
 use crate::time::{SECOND, WorldTime};
 use crate::workload::Workload;
+use crate::world::World;
+use crate::world::machine::Machine;
 
 /// The wait for the scrub.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) struct Scrubbing {
-    pub(super) deadline: WorldTime,
+pub(in crate::world) struct Scrubbing {
+    pub(in crate::world) deadline: WorldTime,
     inspects_at: WorldTime,
 }
 
 impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     /// Returns `None` if there is no damage, or if the run does not promise its repair.
-    pub(super) fn begin_scrubbing(&mut self) -> Option<Scrubbing> {
+    pub(in crate::world) fn begin_scrubbing(&mut self) -> Option<Scrubbing> {
         let engine = &self.config.engine;
         let every_ns = engine.scrub_every.as_nanos();
         let loses_a_disk = self.config.plan.iter().any(|fault| fault.what.loses_a_disk());
@@ -40,7 +40,7 @@ impl<A: ChrApplication, W: Workload<A>> World<A, W> {
     }
 
     /// Returns `None` once the oracle has a verdict.
-    pub(super) fn follow_scrubbing(&mut self, scrubbing: Scrubbing) -> Option<Scrubbing> {
+    pub(in crate::world) fn follow_scrubbing(&mut self, scrubbing: Scrubbing) -> Option<Scrubbing> {
         if self.now < scrubbing.inspects_at {
             return Some(scrubbing);
         }
